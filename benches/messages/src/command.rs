@@ -3,6 +3,7 @@
 use std::io;
 use std::process::Command;
 
+use crate::measure::page::Outputs;
 use crate::{actors, remote};
 
 /// A benchmark of messages, with its options.
@@ -59,12 +60,27 @@ impl Benchmark {
             command.arg(name);
             Ok(command)
         };
-        match self {
-            Benchmark::Actors(args) => actors::run(args, || child("actors")),
-            Benchmark::Remote(args) => remote::run(args, || child("serve")),
-            Benchmark::Broadcast(args) => remote::broadcast::run(args, || child("serve")),
-            Benchmark::Serve(args) => remote::serve(args),
-        }
+        let (result, outputs) = match self {
+            Benchmark::Actors(args) => (actors::run(args, || child("actors")), &args.outputs),
+            Benchmark::Remote(args) => (remote::run(args, || child("serve")), &args.outputs),
+            Benchmark::Broadcast(args) => {
+                (remote::broadcast::run(args, || child("serve")), &args.outputs)
+            }
+            Benchmark::Serve(args) => return remote::serve(args),
+        };
+        result.or_else(|error| ignore_closed_output(error, outputs))
+    }
+}
+
+/// Succeeds if a reader such as `head` has closed standard output, unless a file was still to be written.
+fn ignore_closed_output(error: anyhow::Error, outputs: &Outputs) -> anyhow::Result<()> {
+    if error.downcast_ref().map(io::Error::kind) != Some(io::ErrorKind::BrokenPipe) {
+        return Err(error);
+    }
+    match outputs.json.iter().chain(&outputs.plot).find(|path| path.as_os_str() != "-") {
+        Some(path) => Err(error
+            .context(format!("standard output was closed, so {} may be missing", path.display()))),
+        None => Ok(()),
     }
 }
 
@@ -73,6 +89,17 @@ mod tests {
     use clap::Subcommand as _;
 
     use super::*;
+
+    #[test]
+    fn closed_output_is_an_error_only_if_a_file_is_lost() {
+        let succeeds = |kind: io::ErrorKind, json: &str| {
+            let outputs = Outputs { json: Some(json.into()), plot: None };
+            ignore_closed_output(io::Error::from(kind).into(), &outputs).is_ok()
+        };
+        assert!(succeeds(io::ErrorKind::BrokenPipe, "-"));
+        assert!(!succeeds(io::ErrorKind::BrokenPipe, "a.json"));
+        assert!(!succeeds(io::ErrorKind::StorageFull, "-"));
+    }
 
     #[test]
     fn examples_name_existing_patterns() {

@@ -64,6 +64,21 @@ fn remote_benchmark_starts_and_stops_its_own_server() {
 }
 
 #[test]
+fn load_of_a_member_prints_each_round_and_no_time_per_operation() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_remote"));
+    command.args(["run", "--rounds=2", "--seconds=0.01"]).env("TEPUI_TLS_CA", "ca.pem");
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let [table, rounds] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+    assert!(rounds.contains("round 2 of 2, round-trip with raw socket: "), "{rounds}");
+    for expected in ["worst round", "p99.9", "only TEPUI_TLS_CA is set"] {
+        assert!(table.contains(expected), "{table}");
+    }
+    assert!(!table.contains("one operation") && !table.contains("ratio"), "{table}");
+    assert!(!command.arg("--tls-ca=other.pem").output().unwrap().status.success());
+}
+
+#[test]
 fn broadcast_benchmark_compares_both_ways_to_send() {
     let directory = tempfile::tempdir().unwrap();
     let json = directory.path().join("b.json");

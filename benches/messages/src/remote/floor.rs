@@ -138,18 +138,18 @@ pub(super) async fn measure(plan: Plan, sockets: &mut [Socket]) -> io::Result<Ou
 async fn one_way(plan: Plan, sockets: &mut [Socket], targets: u64) -> io::Result<Outcome> {
     let payload = vec![7; plan.case.bytes];
     let mut out = BytesMut::with_capacity(2 * BATCH);
-    let window = plan.in_flight.unwrap_or(u64::MAX);
+    let window = plan.raw_window().unwrap_or(u64::MAX);
     let burst = (window / 2).max(1);
     let (mut sent, mut total, mut burst_end) = (0, plan.case.count, burst);
     let mut confirmed = vec![0; sockets.len()];
     let began = Instant::now();
     while sent < total {
+        if sent > 0 && began.elapsed() >= plan.time {
+            total = sent;
+        }
         while sent < total.min(burst_end) && out.len() < BATCH {
             put(&mut out, sent % targets, LOAD, &Load { bytes: &payload })?;
             sent += 1;
-        }
-        if began.elapsed() >= plan.time {
-            total = sent;
         }
         if sent == total.min(burst_end) {
             put(&mut out, 1, COUNT, &Tagged { tag: 0, bytes: &[] })?;

@@ -6,6 +6,7 @@ mod echo;
 mod floor;
 mod ours;
 mod plan;
+mod probe;
 mod report;
 mod round;
 mod serve;
@@ -14,7 +15,7 @@ mod socket;
 mod tls;
 
 use std::io::{self, BufRead as _, BufReader};
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -46,13 +47,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Options of the benchmark.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Address of `tepui bench serve` [default: start one on this machine]
+    /// Address of `tepui bench serve`. Without a port, 5060 is used [default: start one on this machine]
     #[arg(value_name = "HOST:PORT")]
     pub address: Option<String>,
     /// Payload of each message and response, such as 0, 4000, 64KB or 1.5MB, where a KB has 1,024 bytes [default: 100]
     #[arg(long, value_name = "SIZE", value_parser = plan::parse_size)]
     pub bytes: Option<usize>,
-    /// Maximum number of unconfirmed messages of each sender [default: 1 in round-trip, otherwise 4 MiB in all]
+    /// Maximum number of unconfirmed messages of each sender [default: 1 in round-trip, otherwise 4 MiB in all, or less
+    /// on a slow link]
     #[arg(long, value_name = "NUMBER")]
     pub in_flight: Option<u64>,
     /// Number of sending actors. They share one connection, and each has its own receiving actor [default: 1]
@@ -162,7 +164,7 @@ pub struct Server {
     /// `None`: the server is of 0.1.7 or earlier.
     host: Option<Host>,
     /// The server process, if it was started for this run.
-    _child: Option<Started>,
+    child: Option<Started>,
 }
 
 /// An OS process that is killed when this is dropped.
@@ -183,12 +185,7 @@ impl Server {
     /// # Errors
     /// Fails if there is no server, or it does not accept the certificate.
     pub fn at(address: &str, security: Security) -> anyhow::Result<Server> {
-        let mut found = address
-            .to_socket_addrs()
-            .with_context(|| format!("could not resolve {address} as HOST:PORT"))?;
-        let address =
-            found.next().with_context(|| format!("{address} does not resolve to an address"))?;
-        Server::meet(address, security, None)
+        Server::meet(resolve(address)?, security, None)
     }
 
     /// Starts a server with `command`, to which flags are added.
@@ -219,10 +216,9 @@ impl Server {
         security: Security,
         child: Option<Started>,
     ) -> anyhow::Result<Server> {
-        let (bare, host) = ours::meet(address, &security).with_context(|| {
-            format!("no response from {address}: is `tepui bench serve` running there?")
-        })?;
-        Ok(Server { address, security, bare, host, _child: child })
+        let (bare, host) = ours::meet(address, &security)
+            .with_context(|| format!("could not connect to {address}"))?;
+        Ok(Server { address, security, bare, host, child })
     }
 
     /// Returns false if the raw sockets have separate ports, and these cannot be reached.
@@ -231,6 +227,18 @@ impl Server {
             |by| libproc::run_alone(async { Socket::open(self, by).await.map(drop) }).is_ok();
         self.host.is_some() || (opens(By::Floor) && opens(By::Echo))
     }
+}
+
+/// Resolves `HOST` or `HOST:PORT`.
+fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
+    let host = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
+    let found = match host.contains(':') && host.parse::<IpAddr>().is_err() {
+        true => address.to_socket_addrs(),
+        false => (host, serve::PORT).to_socket_addrs(),
+    };
+    let mut found =
+        found.with_context(|| format!("could not resolve {address} as HOST or HOST:PORT"))?;
+    found.next().with_context(|| format!("{address} does not resolve to an address"))
 }
 
 /// Measures `case` with the program `by`, and with as many of the `servers` as it needs.
@@ -279,7 +287,7 @@ fn run_round(servers: &[Server], by: By, plan: Plan, arbiters: usize) -> io::Res
 /// # Errors
 /// Fails if the arguments are invalid, the server does not answer, or messages are lost.
 pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Result<()> {
-    let plans = plan::chosen(args)?;
+    let mut plans = plan::chosen(args)?;
     args.outputs.check()?;
     let security = args.tls.load()?;
     let server = || match &args.address {
@@ -292,6 +300,12 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
     };
     let mut servers = vec![server()?];
     let mut report = Report::new(args, &servers[0]);
+    report.notes.extend(args.tls.warning());
+    if args.has_load() && plans.iter().any(|plan| plan.in_flight.is_none()) {
+        let window = ours::link_window(&servers[0])
+            .with_context(|| format!("could not probe the link to {}", servers[0].address))?;
+        plans.iter_mut().for_each(|plan| plan.link_window = window);
+    }
     if args.has_rate.0 && plans.iter().all(|plan| plan.rate().is_none()) {
         report.notes.push("--rate had no effect: it only applies to the case `paced`.".to_owned());
     }
@@ -311,11 +325,11 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
         while servers.len() < plan.case.servers() {
             servers.push(server()?);
         }
-        let mut rates: Vec<_> = programs(plan).map(|by| (by, Vec::new())).collect();
+        let mut results: Vec<_> = programs(plan).map(|by| (by, Vec::new(), Vec::new())).collect();
         let mut rows = Rows::default();
         // The programs take turns, so that changes in the speed of the machine affect all of them.
-        for _ in 0..args.rounds {
-            for (by, rates) in &mut rates {
+        for round in 1..=args.rounds {
+            for (by, rates, seconds) in &mut results {
                 let what = format!("{} with {}", plan.case.name, program(by.name()));
                 progress.next(&what);
                 // Keeps only the text, because a broken pipe would pass for a closed standard output.
@@ -326,6 +340,12 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
                     )
                 })?;
                 rates.push(outcome.per_second(&plan));
+                seconds.push(outcome.elapsed.as_secs_f64());
+                if args.has_load() {
+                    let figures = report::round(&plan, &outcome);
+                    progress
+                        .report(&format!("round {round} of {}, {what}: {figures}", args.rounds));
+                }
                 for reading in outcome.readings(&plan, by.name()) {
                     rows.add(args.arbiters, reading);
                 }
@@ -333,9 +353,11 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
             }
         }
         let rows = rows.finish();
-        progress.report(&summary(plan.case, &rows));
+        if !args.has_load() {
+            progress.report(&summary(plan.case, &rows));
+        }
         report.rows.extend(rows);
-        rates.into_iter().for_each(|(by, rates)| report.add(plan, by, rates));
+        results.into_iter().for_each(|(by, rates, seconds)| report.add(plan, by, rates, seconds));
     }
     drop(progress);
     report.show(&args.outputs)
@@ -362,6 +384,30 @@ mod tests {
             for by in [By::Libproc, By::Floor, By::Echo].into_iter().filter(|by| by.does(plan)) {
                 let outcome = run_round(std::slice::from_ref(server), by, plan, 1);
                 assert!(outcome.expect(line).count > 0, "{plan:?} with {by:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn port_is_optional() {
+        for address in ["localhost", "127.0.0.1", "::1", "[::1]"] {
+            assert_eq!(resolve(address).expect(address).port(), 5060);
+        }
+        for address in ["localhost:7", "127.0.0.1:7", "[::1]:7"] {
+            assert_eq!(resolve(address).expect(address).port(), 7);
+        }
+    }
+
+    #[test]
+    fn senders_take_turns_on_a_slow_link_until_the_deadline() {
+        let plan = plan::tests::plans("--bytes=64KB --senders=16").expect("it is valid")[0];
+        let case = Case { count: 40, ..plan.case };
+        let (plan, servers) = (Plan { case, link_window: Some(probe::STEP), ..plan }, [server()]);
+        assert_eq!((plan.concurrent_senders(), plan.merged().raw_window()), (Some(2), Some(2)));
+        for by in [By::Libproc, By::Floor] {
+            for (time, count) in [(Duration::MAX, 40), (Duration::ZERO, 1)] {
+                let outcome = run_round(&servers, by, Plan { time, ..plan }, 1);
+                assert_eq!(outcome.expect("the round ends").count, count, "{by:?}");
             }
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use libproc::prelude::*;
 use libproc::{Blob, Security};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::case::{Kind, LABOUR, LABOUR_EACH};
 use super::plan::{PEER_BUFFER, Plan};
@@ -17,7 +17,7 @@ use super::sink::{
     self, Bare, Count, Describe, Drain, Echo, Host, INFO, Labour, Load, Reserve, ServerInfo, Sink,
     Sinking, Used, Where,
 };
-use super::{CONNECT_TIMEOUT, Server};
+use super::{CONNECT_TIMEOUT, Server, probe};
 use crate::measure::pace;
 
 /// Maximum number of messages per turn, after which the sender asks for the progress of the receiver.
@@ -30,7 +30,12 @@ pub(super) fn meet(address: SocketAddr, security: &Security) -> io::Result<(Bare
     with_node(address, security, 1, async |node| {
         let server = info(address)?;
         let bare = node.ask_within(&server, Where {}, CONNECT_TIMEOUT).await;
-        let bare = bare.map_err(io::Error::other)?;
+        let bare = bare.map_err(|error| match error {
+            AskError::Denied(_) => io::Error::other(error),
+            _ => io::Error::other(format!(
+                "{error}: check that `tepui bench serve` listens on that address, and that no firewall blocks it"
+            )),
+        })?;
         match node.ask(&server, Describe {}).await {
             Err(AskError::NotAccepted) => Ok((bare, None)),
             host => Ok((bare, Some(host.map_err(io::Error::other)?))),
@@ -43,6 +48,22 @@ pub(super) fn used(server: &Server) -> io::Result<Duration> {
     with_node(server.address, &server.security, 1, async |node| {
         let used = node.ask(&info(server.address)?, Used {}).await;
         used.map(Duration::from_nanos).map_err(io::Error::other)
+    })
+}
+
+/// Returns the window in bytes for the link to `server`, if it is too slow for the default window.
+pub(super) fn link_window(server: &Server) -> io::Result<Option<u64>> {
+    with_node(server.address, &server.security, 1, async |node| {
+        let sinks = reserve(node, std::slice::from_ref(server), 1).await?;
+        let payload = Blob::from(vec![7; probe::STEP as usize]);
+        let transfer = async |bytes| {
+            let began = Instant::now();
+            for _ in 0..bytes / probe::STEP {
+                node.tell(&sinks[0], Load { bytes: payload.clone() });
+            }
+            counted(node, &sinks).await.map(|_| began.elapsed())
+        };
+        probe::window(transfer).await
     })
 }
 
@@ -155,6 +176,7 @@ async fn merged(results: Vec<oneshot::Receiver<Ended>>) -> io::Result<Outcome> {
 /// in turn; sinks of several servers each get all.
 async fn one_way(node: &Node, plan: Plan, sinks: &[Pid<Sinking>]) -> io::Result<Outcome> {
     let (payload, start) = (Blob::from(vec![7; plan.case.bytes]), Start::default());
+    let permits = plan.concurrent_senders().map(|count| Arc::new(Semaphore::new(count as usize)));
     let (mut senders, mut results) = (Vec::new(), Vec::new());
     for (number, sinks) in (0..).zip(sinks.chunks(sinks.len() / plan.senders as usize)) {
         let (done, result) = oneshot::channel();
@@ -162,6 +184,9 @@ async fn one_way(node: &Node, plan: Plan, sinks: &[Pid<Sinking>]) -> io::Result<
             payload: payload.clone(),
             start: start.clone(),
             time: plan.time,
+            must_send: number == 0,
+            permits: permits.clone(),
+            permit: None,
             sent: 0,
             left: plan.share(number),
             burst: (plan.window() / 2).clamp(1, BURST),
@@ -222,6 +247,11 @@ struct Sender {
     start: Start,
     /// Time after which no further burst is sent.
     time: Duration,
+    /// True if the next burst is sent even after `time`, so that no round is empty.
+    must_send: bool,
+    /// Limits the number of senders with a message in flight. `None`: no limit.
+    permits: Option<Arc<Semaphore>>,
+    permit: Option<OwnedSemaphorePermit>,
     sent: u64,
     left: u64,
     /// Number of messages per turn.
@@ -236,18 +266,48 @@ struct Sender {
 }
 
 impl Sender {
+    fn send(&mut self, permit: Option<OwnedSemaphorePermit>, ctx: &mut Context<Self>) {
+        if !std::mem::take(&mut self.must_send) && self.start.get().elapsed() >= self.time {
+            self.left = 0;
+            return self.advance(ctx);
+        }
+        self.permit = permit;
+        let count = self.left.min(self.burst);
+        let targets = self.sinks.len() as u64;
+        for number in self.left - count..self.left {
+            let bytes = self.payload.clone();
+            if self.servers > 1 {
+                ctx.tell_many(&self.sinks, &Load { bytes });
+            } else {
+                ctx.tell(&self.sinks[(number % targets) as usize], Load { bytes });
+            }
+        }
+        self.sent += count;
+        self.left -= count;
+        self.bursting = false;
+        // Messages to a node arrive in order, so the response confirms the burst before it.
+        for sink in &self.sinks[..self.servers] {
+            self.unheard += count;
+            let asked = ctx.ask(sink, Count {});
+            ctx.defer(asked, move |this, answer, ctx| this.heard(count, answer, ctx));
+        }
+        self.advance(ctx);
+    }
+
     fn heard(&mut self, count: u64, answer: Result<u64, AskError>, ctx: &mut Context<Self>) {
         self.unheard -= count;
+        self.permit = None;
         match answer {
             Err(error) => report(&mut self.done, Err(error)),
-            Ok(_) if self.left == 0 && self.unheard == 0 => {
-                report(&mut self.done, Ok(Outcome::since(self.start.get(), self.sent)));
-            }
-            Ok(_) => self.burst_again(ctx),
+            Ok(_) => self.advance(ctx),
         }
     }
 
-    fn burst_again(&mut self, ctx: &mut Context<Self>) {
+    /// Reports the end of the round, or schedules a burst if the window has room for it.
+    fn advance(&mut self, ctx: &mut Context<Self>) {
+        if self.left == 0 && self.unheard == 0 {
+            return report(&mut self.done, Ok(Outcome::since(self.start.get(), self.sent)));
+        }
         let unheard = self.unheard.div_ceil(self.servers as u64);
         if !self.bursting && self.left > 0 && unheard + self.burst <= self.window {
             self.bursting = true;
@@ -267,26 +327,8 @@ impl Process for Sender {
 impl Handler<Burst> for Sender {
     type Result = ();
     fn handle(&mut self, _: Burst, ctx: &mut Context<Self>) {
-        let count = self.left.min(self.burst);
-        let targets = self.sinks.len() as u64;
-        for number in self.left - count..self.left {
-            let bytes = self.payload.clone();
-            if self.servers > 1 {
-                ctx.tell_many(&self.sinks, &Load { bytes });
-            } else {
-                ctx.tell(&self.sinks[(number % targets) as usize], Load { bytes });
-            }
-        }
-        self.sent += count;
-        self.left = if self.start.get().elapsed() < self.time { self.left - count } else { 0 };
-        self.bursting = false;
-        // Messages to a node arrive in order, so the response confirms the burst before it.
-        for sink in &self.sinks[..self.servers] {
-            self.unheard += count;
-            let asked = ctx.ask(sink, Count {});
-            ctx.defer(asked, move |this, answer, ctx| this.heard(count, answer, ctx));
-        }
-        self.burst_again(ctx);
+        let Some(permits) = self.permits.clone() else { return self.send(None, ctx) };
+        ctx.defer(permits.acquire_owned(), |this, permit, ctx| this.send(permit.ok(), ctx));
     }
 }
 

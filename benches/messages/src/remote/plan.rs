@@ -18,7 +18,7 @@ const SECONDS_MAX: f64 = 86_400.0;
 /// Seconds after which a round with a number of messages stops sending, so that it ends on a slow link.
 const COUNTED_SECONDS: f64 = 5.0;
 /// Default bytes in flight for all senders together.
-const WINDOW_BYTES: u64 = 4 << 20;
+pub(super) const WINDOW_BYTES: u64 = 4 << 20;
 /// Maximum bytes in flight for all senders together. Bounds the memory of both sides.
 const WINDOW_BYTES_MAX: u64 = 256 << 20;
 /// Maximum number of messages in flight. Well below the capacity of the receiver's queue.
@@ -36,6 +36,8 @@ pub(super) struct Plan {
     pub(super) senders: u64,
     /// Unconfirmed messages per sender. `None`: as many as fit into the default window.
     pub(super) in_flight: Option<u64>,
+    /// Default bytes in flight on a slow link. `None`: the link is fast, or was not probed.
+    pub(super) link_window: Option<u64>,
     /// Time after which a round stops sending.
     pub(super) time: Duration,
 }
@@ -48,15 +50,33 @@ impl From<Case> for Plan {
             Kind::BesideBusy { .. } => (1, Some(1)),
             _ => (1, None),
         };
-        Plan { case, senders, in_flight, time: Duration::MAX }
+        Plan { case, senders, in_flight, link_window: None, time: Duration::MAX }
     }
 }
 
 impl Plan {
     /// Returns the maximum number of unconfirmed messages of one sender.
     pub(super) fn window(&self) -> u64 {
-        let all = (WINDOW_BYTES / (self.case.bytes as u64 + OVERHEAD)).clamp(2, WINDOW_MESSAGES);
-        self.in_flight.unwrap_or((all / self.senders).max(1))
+        self.in_flight.unwrap_or((self.default_window() / self.senders).max(1))
+    }
+
+    /// Returns the default number of unconfirmed messages of all senders together.
+    fn default_window(&self) -> u64 {
+        // With the window of single messages, a stream can leave a slow link idle half of the time.
+        let factor = if self.case.kind == Kind::Stream { 4 } else { 1 };
+        let bytes = self.link_window.map_or(WINDOW_BYTES, |it| WINDOW_BYTES.min(it * factor));
+        (bytes / (self.case.bytes as u64 + OVERHEAD)).clamp(2, WINDOW_MESSAGES)
+    }
+
+    /// Returns the window of a raw socket. `None`: only TCP limits it.
+    pub(super) fn raw_window(&self) -> Option<u64> {
+        self.in_flight.or(self.link_window.map(|_| self.default_window()))
+    }
+
+    /// Returns how many one-way senders may have a message in flight, if a slow link has no room for one of each.
+    pub(super) fn concurrent_senders(&self) -> Option<u64> {
+        let is_shared = self.in_flight.is_none() && self.rate().is_none();
+        self.raw_window().filter(|all| is_shared && *all < self.senders)
     }
 
     /// Returns the maximum number of messages of the sender `number`.

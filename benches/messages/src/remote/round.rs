@@ -18,7 +18,8 @@ const ANSWERS_MAX: usize = 16;
 pub(super) struct Outcome {
     /// Number of confirmed messages.
     pub(super) count: u64,
-    elapsed: Duration,
+    /// Time until the last confirmation.
+    pub(super) elapsed: Duration,
     /// Latencies from when requests were sent.
     sent: Latency,
     /// Latencies from when requests were due.
@@ -39,6 +40,22 @@ impl Outcome {
         self.elapsed = self.elapsed.max(other.elapsed);
         self.sent.merge(&other.sent);
         self.due.merge(&other.due);
+    }
+
+    /// Adds a request whose response arrived at `time`.
+    #[inline]
+    fn record(&mut self, request: Request, time: Duration, rate: Option<u64>) {
+        self.count += 1;
+        self.elapsed = self.elapsed.max(time);
+        self.sent.record(time.as_nanos() as u64 - request.sent);
+        if let Some(rate) = rate {
+            self.due.record((time - pace::due(request.number, rate)).as_nanos() as u64);
+        }
+    }
+
+    /// Returns the latencies, which at a fixed rate count from when requests were due. `None`: one-way messages.
+    pub(super) fn latency(&self) -> Option<&Latency> {
+        [&self.due, &self.sent].into_iter().find(|it| it.count() > 0)
     }
 
     pub(super) fn per_second(&self, plan: &Plan) -> f64 {
@@ -75,6 +92,8 @@ pub(super) struct Requests {
     window: u64,
     unanswered: u64,
     deadline: Duration,
+    /// The result of the only sender, which needs no lock. `None`: there are several.
+    own: Option<Outcome>,
     /// Requests with the times of their responses, which are not in `shared` yet.
     answers: Vec<(Request, Duration)>,
     /// The result of all senders, because a histogram for each would slow them down. `None`: this sender has finished.
@@ -88,7 +107,8 @@ impl Requests {
         let (window, shared) = (plan.window(), Some(Arc::default()));
         let new = |number| {
             let (answers, shared) = (Vec::with_capacity(ANSWERS_MAX), shared.clone());
-            Requests { plan, number, window, unanswered: 0, deadline, answers, shared }
+            let own = (plan.senders == 1).then(Outcome::default);
+            Requests { plan, number, window, unanswered: 0, deadline, own, answers, shared }
         };
         (0..plan.senders).map(new).collect()
     }
@@ -98,18 +118,23 @@ impl Requests {
     }
 
     /// Returns the next request, if it may be sent now.
+    #[inline]
     pub(super) fn next(&mut self, now: Duration) -> Option<Request> {
         let number = self.number;
-        let is_due = self.plan.rate().is_none_or(|rate| pace::due(number, rate) <= now);
-        (self.unanswered < self.window && is_due && self.has_more(now)).then(|| {
+        let is_due = || self.plan.rate().is_none_or(|rate| pace::due(number, rate) <= now);
+        (self.unanswered < self.window && is_due() && self.has_more(now)).then(|| {
             self.number += self.plan.senders;
             self.unanswered += 1;
             Request { number, sent: now.as_nanos() as u64 }
         })
     }
 
+    #[inline]
     pub(super) fn answered(&mut self, request: Request, now: Duration) {
         self.unanswered -= 1;
+        if let Some(outcome) = &mut self.own {
+            return outcome.record(request, now, self.plan.rate());
+        }
         self.answers.push((request, now));
         if self.answers.len() == ANSWERS_MAX {
             self.record();
@@ -120,23 +145,19 @@ impl Requests {
         let Some(shared) = &self.shared else { return };
         let mut outcome = shared.lock().unwrap_or_else(PoisonError::into_inner);
         for (request, time) in self.answers.drain(..) {
-            outcome.count += 1;
-            outcome.elapsed = outcome.elapsed.max(time);
-            outcome.sent.record(time.as_nanos() as u64 - request.sent);
-            if let Some(rate) = self.plan.rate() {
-                outcome.due.record((time - pace::due(request.number, rate)).as_nanos() as u64);
-            }
+            outcome.record(request, time, self.plan.rate());
         }
     }
 
     /// Returns a result once, at the end of this sender: that of all senders if it is the last, or an empty one.
+    #[inline]
     pub(super) fn finish(&mut self, now: Duration) -> Option<Outcome> {
         if self.unanswered > 0 || self.has_more(now) {
             return None;
         }
         self.record();
         let all = Arc::into_inner(self.shared.take()?).unwrap_or_default();
-        Some(all.into_inner().unwrap_or_else(PoisonError::into_inner))
+        self.own.take().or(Some(all.into_inner().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 

@@ -20,6 +20,8 @@ use super::tls::TlsArgs;
 use super::{echo, floor};
 use crate::measure::output;
 
+/// Default port of the server.
+pub(super) const PORT: u16 = 5060;
 /// Maximum number of threads of a node.
 pub(super) const ARBITERS_MAX: usize = 1024;
 /// Maximum number of concurrent connections to a raw socket. Others wait.
@@ -30,7 +32,7 @@ const CONNECTIONS_MAX: usize = 64;
 pub struct ServeArgs {
     /// Address to listen on, ip:port. Port 0 selects a free one. Everyone who can reach it can put
     /// load on this machine. With TLS, the IP address must be one of the certificate
-    #[arg(long, default_value = "127.0.0.1:5060")]
+    #[arg(long, default_value_t = SocketAddr::from(([127, 0, 0, 1], PORT)))]
     pub bind: SocketAddr,
     /// Number of threads that run processes
     #[arg(long, default_value_t = 1)]
@@ -60,6 +62,8 @@ pub fn serve(args: &ServeArgs) -> anyhow::Result<()> {
             let _ = io::stdin().read_to_end(&mut Vec::new());
             std::process::exit(0);
         });
+    } else if let Some(warning) = args.tls.warning() {
+        eprintln!("{warning}");
     }
     let address = args.bind.to_string();
     let served = libproc::run(async {
@@ -102,7 +106,7 @@ where
     response
 }
 
-/// Starts raw sockets on further ports of `ip`, for clients of 0.1.7 or earlier.
+/// Starts raw sockets on further ports of `ip`, for the parent process and for clients of 0.1.7 or earlier.
 fn start_bare(ip: IpAddr) -> anyhow::Result<Bare> {
     Ok(Bare {
         floor: start("floor", SocketAddr::new(ip, 0), floor::serve)?,

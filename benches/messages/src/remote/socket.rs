@@ -7,14 +7,15 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, BytesMut};
 use libproc::Security;
 use libproc::http::{Connection, connect};
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
-use tokio::sync::Notify;
-use tokio::time::{Interval, interval, timeout};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::timeout;
 
 use super::plan::Plan;
 use super::round::{Outcome, Requests};
@@ -27,12 +28,23 @@ pub(super) const BATCH: usize = 64 << 10;
 /// Seconds without progress after which a connection counts as broken, as between nodes.
 const SILENCE_SECONDS: u32 = 15;
 
+/// Returns a channel that ticks every second. A timer of the runtime would slow down each wait of the baseline.
+fn ticks() -> mpsc::Receiver<()> {
+    let (tick, ticks) = mpsc::channel(1);
+    thread::spawn(move || {
+        while tick.blocking_send(()).is_ok() {
+            thread::sleep(Duration::from_secs(1));
+        }
+    });
+    ticks
+}
+
 /// A connection with its buffers.
 pub(super) struct Socket {
     stream: Connection,
     pub(super) output: BytesMut,
     pub(super) input: BytesMut,
-    seconds: Interval,
+    seconds: mpsc::Receiver<()>,
     silent_seconds: u32,
 }
 
@@ -40,7 +52,8 @@ impl Socket {
     /// Connects to the baseline `by`, with an HTTP upgrade on the port of the node. A server of 0.1.7 or earlier has
     /// separate ports instead.
     pub(super) async fn open(server: &Server, by: By) -> io::Result<Socket> {
-        if server.host.is_none() {
+        // Separate ports have their own threads, without the timers of the node, so prefer them on this machine.
+        if server.host.is_none() || (server.child.is_some() && !server.security.is_tls()) {
             let port = if by == By::Echo { server.bare.echo } else { server.bare.floor };
             return Socket::to(SocketAddr::new(server.address.ip(), port), &Security::none()).await;
         }
@@ -68,7 +81,7 @@ impl Socket {
             stream: timeout(CONNECT_TIMEOUT, connect(address, security)).await??,
             output: BytesMut::with_capacity(BATCH),
             input: BytesMut::with_capacity(BATCH),
-            seconds: interval(Duration::from_secs(1)),
+            seconds: ticks(),
             silent_seconds: 0,
         })
     }
@@ -89,7 +102,10 @@ impl Socket {
             let mut output = std::mem::take(&mut self.output);
             let mut rest = &output[..];
             let _ = self.poll_write(&mut rest, cx)?; // the next poll writes the rest
-            output.advance(output.len() - rest.len());
+            match rest.len() {
+                0 => output.clear(),
+                left => output.advance(output.len() - left),
+            }
             self.output = output;
             let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx)?;
             match read {
@@ -117,8 +133,7 @@ impl Socket {
 
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.silent_seconds < SILENCE_SECONDS {
-            ready!(self.seconds.poll_tick(cx));
-            self.seconds.reset();
+            ready!(self.seconds.poll_recv(cx));
             self.silent_seconds += 1;
         }
         Poll::Ready(Err(io::Error::other(format!("no response for {SILENCE_SECONDS} s"))))
@@ -139,23 +154,32 @@ impl Socket {
             let notify = move |_| due.upgrade().map(|due| due.notify_one()).is_some();
             pace::start_while(began, rate, plan.case.count, notify);
         }
+        let (mut now, mut responses) = (Duration::ZERO, 0);
         loop {
-            let now = began.elapsed();
             while let Some(request) = requests.next(now) {
                 put(&mut self.output)?;
                 unanswered.push_back(request);
             }
-            if let Some(outcome) = requests.finish(now) {
-                return Ok(outcome);
+            if responses == 0 {
+                if let Some(outcome) = requests.finish(now) {
+                    return Ok(outcome);
+                }
+                match plan.rate() {
+                    None => self.exchange().await?,
+                    Some(_) => tokio::select! {
+                        biased;
+                        exchanged = self.exchange() => exchanged?,
+                        () = due.notified() => {}
+                    },
+                }
+                responses = take(&mut self.input)?;
             }
-            tokio::select! {
-                biased;
-                exchanged = self.exchange() => exchanged?,
-                () = due.notified(), if plan.rate().is_some() => {}
-            }
-            for _ in 0..take(&mut self.input)? {
+            // As for actors, one reading of the clock ends a request and starts the next.
+            now = began.elapsed();
+            if responses > 0 {
+                responses -= 1;
                 let unexpected = || io::Error::other("received an unexpected response");
-                requests.answered(unanswered.pop_front().ok_or_else(unexpected)?, began.elapsed());
+                requests.answered(unanswered.pop_front().ok_or_else(unexpected)?, now);
             }
         }
     }

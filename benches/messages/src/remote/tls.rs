@@ -22,7 +22,7 @@ pub struct TlsArgs {
     #[arg(long, value_name = "FILE", env = KEY, requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
     /// Certificates of the trusted authorities
-    #[arg(long, value_name = "FILE", env = AUTHORITIES, requires = "tls_cert")]
+    #[arg(long, value_name = "FILE", env = AUTHORITIES)]
     pub tls_ca: Option<PathBuf>,
 }
 
@@ -45,7 +45,14 @@ impl TlsArgs {
         given.flat_map(|(flag, file)| [flag.into(), file.into()]).collect()
     }
 
-    /// Reads the files. Without any, connections are not encrypted.
+    /// Returns a warning if the only file is that of `TEPUI_TLS_CA`, which members of a cluster set for other commands.
+    pub(super) fn warning(&self) -> Option<String> {
+        let is_inherited = self.tls_ca.is_some() && self.tls_ca == TlsArgs::from_env().tls_ca;
+        (is_inherited && self.tls_cert.is_none() && self.tls_key.is_none())
+            .then(|| format!("TLS is off, because only {AUTHORITIES} is set: add --tls-cert and --tls-key to use it."))
+    }
+
+    /// Reads the files. Without any, or with only `TEPUI_TLS_CA`, connections are not encrypted.
     ///
     /// # Errors
     /// Fails if a file is missing or invalid.
@@ -53,6 +60,7 @@ impl TlsArgs {
         let (certificate, key, authorities) = match (&self.tls_cert, &self.tls_key, &self.tls_ca) {
             (None, None, None) => return Ok(Security::none()),
             (Some(certificate), Some(key), Some(authorities)) => (certificate, key, authorities),
+            _ if self.warning().is_some() => return Ok(Security::none()),
             _ => bail!("TLS requires --tls-cert, --tls-key and --tls-ca"),
         };
         let identity = Identity::from_files(certificate, key)?;
