@@ -74,7 +74,7 @@ impl Load {
         Load { rounds, ..self }
     }
 
-    /// Sets the minimum duration of a round (default: 1 s). A round ends with an operation, so slow ones extend it.
+    /// Sets the minimum duration of a round (default: 1 s). In a closed loop, slow operations extend it.
     pub fn round_time(self, round_time: Duration) -> Load {
         Load { round_time, ..self }
     }

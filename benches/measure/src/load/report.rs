@@ -117,7 +117,7 @@ impl Measurement {
         let mut warnings = Vec::new();
         if let Some(first) = &self.first_error {
             warnings.push(format!(
-                "{name}, {load}: {failed} operations failed, and are not in the figures. First error: {first}"
+                "{name}, {load}: {failed} operations failed, counting the warm-up. They are not in the figures. First error: {first}"
             ));
         }
         if self.missed_rate() {

@@ -48,14 +48,22 @@ pub(super) struct Tally {
     result: Measurement,
     started: u64,
     succeeded: u64,
+    /// `None`: no operation has ended.
+    first_end: Option<Duration>,
     is_warm_up: bool,
     window: Window,
 }
 
+/// Returns the number of operations that are due before a time.
+fn due_before(time: Duration, rate: u64) -> u64 {
+    (time.as_nanos() * u128::from(rate)).div_ceil(1_000_000_000) as u64
+}
+
 impl Tally {
     pub(super) fn new(name: &str, load: Load) -> Tally {
-        let (result, is_warm_up) = (Measurement::new(name, load), !load.warm_up.is_zero());
-        Tally { result, started: 0, succeeded: 0, is_warm_up, window: Window::default() }
+        let (result, window) = (Measurement::new(name, load), Window::default());
+        let is_warm_up = !load.warm_up.is_zero() || load.per_second.is_some();
+        Tally { result, started: 0, succeeded: 0, first_end: None, is_warm_up, window }
     }
 
     fn in_flight(&self) -> u64 {
@@ -72,9 +80,8 @@ impl Tally {
 
     /// Returns the number of operations that were due before the current window, and have not started.
     fn backlog(&self) -> u64 {
-        let rate = u128::from(self.result.load.per_second.unwrap_or(0));
-        let due = (self.window.began.as_nanos() * rate).div_ceil(1_000_000_000) as u64;
-        due.saturating_sub(self.started)
+        let rate = self.result.load.per_second.unwrap_or(0);
+        due_before(self.window.began, rate).saturating_sub(self.started)
     }
 
     /// Returns true while operations remain to be started. The timeout bounds the backlog of an overload.
@@ -89,21 +96,25 @@ impl Tally {
 
     /// Returns the next operation if it may start, and counts it as started.
     pub(super) fn start(&mut self, now: Duration) -> Option<Operation> {
-        let Load { per_second, in_flight, .. } = self.result.load;
+        self.follow_clock(now);
+        let Load { per_second, in_flight, warm_up, .. } = self.result.load;
+        let is_warm_up = if per_second.is_some() { now < warm_up } else { self.is_warm_up };
         let due = per_second.map_or(now, |rate| pace::due(self.started, rate));
         if due > now || !self.is_open(now) {
             return None;
         }
         if self.in_flight() == in_flight as u64 {
-            self.result.reached_limit |= per_second.is_some() && !self.is_warm_up;
+            self.result.reached_limit |= per_second.is_some() && !is_warm_up;
             return None;
         }
         self.started += 1;
         self.window.started += 1;
-        Some(Operation { number: self.started, due, is_warm_up: self.is_warm_up })
+        Some(Operation { number: self.started, due, is_warm_up })
     }
 
     pub(super) fn succeed(&mut self, operation: Operation, now: Duration) {
+        self.first_end.get_or_insert(now);
+        self.follow_clock(now);
         let latency = now - operation.due;
         if !operation.is_warm_up {
             self.result.latency.record(latency.as_nanos() as u64);
@@ -111,36 +122,60 @@ impl Tally {
         self.succeeded += 1;
         self.window.succeeded += 1;
         self.window.total_latency += latency;
-        self.advance(now);
+        self.follow_batches(now);
     }
 
     pub(super) fn fail(&mut self, error: &dyn Display, now: Duration) {
+        self.first_end.get_or_insert(now);
+        self.follow_clock(now);
         self.result.failed += 1;
         self.result.first_error.get_or_insert_with(|| error.to_string());
         self.window.failed += 1;
-        self.advance(now);
+        self.follow_batches(now);
     }
 
-    /// Begins the next window if the operation that has just ended completes the current one.
+    /// Ends the windows of a fixed rate whose time is over. Each lasts a whole number of intervals, and the first round
+    /// does not begin before the interval in which the first operation has ended.
+    fn follow_clock(&mut self, now: Duration) {
+        let Load { per_second, warm_up, round_time, .. } = self.result.load;
+        let Some((rate, first_end)) = per_second.zip(self.first_end) else { return };
+        while !self.has_all_rounds() {
+            let end = if self.is_warm_up {
+                warm_up.max(pace::due((first_end.as_secs_f64() * rate as f64) as u64, rate))
+            } else {
+                self.window.began + pace::due(due_before(round_time, rate), rate)
+            };
+            if now < end {
+                return;
+            }
+            self.end_window(end);
+        }
+    }
+
+    /// Ends the window of a closed loop if the operation that has just ended completes it.
     ///
-    /// The operations of a closed loop can end in batches, so its windows hold a multiple of the number in flight.
-    /// A window of a fixed length could hold one batch more than its share, and show an impossible rate.
-    fn advance(&mut self, now: Duration) {
-        let Window { began, started, succeeded, failed, total_latency } = self.window;
+    /// Its operations can end in batches, so a window holds a multiple of the number in flight. A window of a fixed
+    /// length could hold one batch more than its share, and show an impossible rate.
+    fn follow_batches(&mut self, now: Duration) {
+        let Window { began, started, succeeded, failed, .. } = self.window;
         let load = &self.result.load;
         let least = if self.is_warm_up { load.warm_up } else { load.round_time };
-        let batch = if load.per_second.is_some() { 1 } else { load.in_flight as u64 };
-        let is_complete =
-            now - began >= least && started > 0 && (succeeded + failed).is_multiple_of(batch);
-        if !is_complete || self.has_all_rounds() {
-            return;
+        let is_complete = started > 0 && (succeeded + failed).is_multiple_of(load.in_flight as u64);
+        if load.per_second.is_none()
+            && is_complete
+            && now - began >= least
+            && !self.has_all_rounds()
+        {
+            self.end_window(now);
         }
-        self.window = Window { began: now, ..Window::default() };
+    }
+
+    fn end_window(&mut self, end: Duration) {
+        let next = Window { began: end, ..Window::default() };
+        let Window { began, succeeded, failed, total_latency, .. } =
+            mem::replace(&mut self.window, next);
         if !mem::take(&mut self.is_warm_up) {
-            // Without a warm-up, a schedule starts with an operation, but the interval before it is missing.
-            let scheduled =
-                load.per_second.filter(|_| began.is_zero()).map(|rate| pace::due(succeeded, rate));
-            let seconds = (now - began).max(scheduled.unwrap_or_default()).as_secs_f64();
+            let seconds = (end - began).as_secs_f64();
             let per_second = succeeded as f64 / seconds;
             let mean_ns = total_latency.as_nanos() as f64 / succeeded.max(1) as f64;
             self.result.rounds.push(Round { seconds, succeeded, failed, per_second, mean_ns });

@@ -34,6 +34,7 @@ fn every_round_has_the_true_rate_at_any_latency() {
             (Load::in_flight(4), 4000.0 / f64::from(latency)),
             (Load::in_flight(4).warm_up(Duration::ZERO), 4000.0 / f64::from(latency)),
             (Load::per_second(100), 100.0),
+            (Load::per_second(100).warm_up(Duration::ZERO), 100.0),
             (Load::per_second(1).round_time(MS), 1.0),
         ] {
             let result = simulate(load, |now| now + latency);
@@ -62,10 +63,22 @@ fn rare_slow_operations_do_not_interrupt_the_load() {
 
 #[test]
 fn stall_at_the_end_of_a_round_counts_for_all_operations_that_it_delays() {
-    for (limit, from) in [(1, 1990), (1, 5990), (1000, 1990), (1000, 5990)] {
+    for (limit, from) in [(1, 1990), (1, 5900), (1000, 1990), (1000, 5900)] {
         let end = |now: u32| if now < from { now + 1 } else { now.max(from + 500) + 1 };
         let result = simulate(Load::per_second(100).max_in_flight(limit), end);
         assert!(result.latency.at(0.99) > 400_000_000, "{result}");
+    }
+}
+
+#[test]
+fn stall_does_not_move_the_rounds_of_a_fixed_rate() {
+    for (from, rate, longest_ms) in
+        [(500, 110.0, 1500), (2500, 100.0, 2000), (5500, 90.0, 2000), (5990, 99.8, 2000)]
+    {
+        let end = |now: u32| if (from..from + 2000).contains(&now) { from + 2000 } else { now + 1 };
+        let result = simulate(Load::per_second(100), end);
+        assert_eq!(result.rate(), rate, "{result}");
+        assert!((result.latency.at(1.0) / 1_000_000).abs_diff(longest_ms) < 20, "{result}");
     }
 }
 

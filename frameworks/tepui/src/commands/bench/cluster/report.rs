@@ -59,8 +59,10 @@ impl Report {
 
     pub(super) fn figures(&self) -> Vec<Figures<'_>> {
         let all = self.directions.iter().map(|Direction { from, to, measured, .. }| {
-            let (rate, best_rate) =
-                (measured.throughput.rate(), measured.throughput.per_second().high);
+            let throughput = &measured.throughput;
+            // If no message has arrived within the rounds, one is assumed, so that the factor is finite.
+            let least = throughput.rounds.iter().map(|it| it.seconds).sum::<f64>().recip();
+            let (rate, best_rate) = (throughput.rate(), throughput.per_second().high.max(least));
             Figures { from, to, rate, best_rate, latency: measured.latency() }
         });
         all.collect()
