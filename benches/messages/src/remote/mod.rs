@@ -305,6 +305,10 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
         let window = ours::link_window(&servers[0])
             .with_context(|| format!("could not probe the link to {}", servers[0].address))?;
         plans.iter_mut().for_each(|plan| plan.link_window = window);
+        if window.is_some() {
+            let note = "The link seemed slow, so fewer messages were in flight, which can lower the rate: see --in-flight.";
+            report.notes.push(note.to_owned());
+        }
     }
     if args.has_rate.0 && plans.iter().all(|plan| plan.rate().is_none()) {
         report.notes.push("--rate had no effect: it only applies to the case `paced`.".to_owned());
