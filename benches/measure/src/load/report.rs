@@ -117,7 +117,8 @@ impl Measurement {
         let mut warnings = Vec::new();
         if let Some(first) = &self.first_error {
             warnings.push(format!(
-                "{name}, {load}: {failed} operations failed, counting the warm-up. They are not in the figures. First error: {first}"
+                "{name}, {load}: {failed} operations failed, counting the warm-up, and are not in the figures. \
+                 First error: {first}"
             ));
         }
         if self.missed_rate() {
@@ -127,13 +128,13 @@ impl Measurement {
         if self.reached_limit {
             let limit = load.in_flight;
             warnings.push(format!(
-"{name}, {load}: operations waited at the limit of {limit} in flight, which counts as latency."
-));
+                "{name}, {load}: operations waited at the limit of {limit} in flight, which counts as latency."
+            ));
         }
         if *skipped > 0 {
             warnings.push(format!(
-"{name}, {load}: {skipped} operations never started, so the latencies are too low. Lower the rate."
-));
+                "{name}, {load}: {skipped} operations never started, so the latencies are too low. Lower the rate."
+            ));
         }
         warnings
     }

@@ -306,7 +306,8 @@ pub fn run(args: &Args, serving: impl Fn() -> io::Result<Command>) -> anyhow::Re
             .with_context(|| format!("could not probe the link to {}", servers[0].address))?;
         plans.iter_mut().for_each(|plan| plan.link_window = window);
         if window.is_some() {
-            let note = "The link seemed slow, so fewer messages were in flight, which can lower the rate: see --in-flight.";
+            let note =
+                "The link seemed slow, so --in-flight was reduced, which can lower the rate.";
             report.notes.push(note.to_owned());
         }
     }
