@@ -61,7 +61,12 @@ fn member_finds_the_slow_link_and_ctrl_c_leaves_nothing() {
     operator("admin access grant ann --role=shop --may=run --as=root").unwrap();
     operator("admin quota shop --limit=cpus:0.2").unwrap(); // two actors
     fs::write(place.path().join("token"), operator("admin token ann").unwrap()).unwrap();
-    let bench = |options| tepui(1, &format!("bench cluster --token-file=token {options}"));
+    // Most of the time is spent on copying the executable to the agents.
+    let mut strip = on(1, "strip", "-o stripped");
+    strip.arg(env!("CARGO_BIN_EXE_tepui"));
+    assert_eq!(finish(strip).code, Some(0));
+    let stripped = place.path().join("stripped").display().to_string();
+    let bench = |options| on(1, &stripped, &format!("bench cluster --token-file=token {options}"));
 
     let done = finish(bench("--seconds=0.1 --rounds=2 --in-flight=2 --json=- --plot=links.svg"));
     for progress in ["starting an actor on n3", "  n1 to n2: ", "measuring n3 to n2 again"] {
