@@ -169,6 +169,11 @@ fn hosts_precede_the_waiting_tasks_of_their_program_in_a_full_cluster() {
     let crashed = hosts()[0];
     kill(Pid::from_raw(crashed), Signal::SIGKILL).unwrap();
     eventually("the host is replaced", || hosts().iter().any(|pid| *pid != crashed));
+    // An upgrade would stop a host that is not ready, and use its room.
+    eventually("the host is ready", || {
+        let shown = member.run("tepui services show /retz/hosts");
+        shown.lines().any(|line| line.starts_with("ready") && line.contains(" 1 of 1"))
+    });
 
     std::thread::scope(|scope| {
         let upgrade = member
@@ -177,7 +182,10 @@ fn hosts_precede_the_waiting_tasks_of_their_program_in_a_full_cluster() {
         let upgrade = scope.spawn(|| finish(upgrade).code);
         let notes =
             || std::fs::read_to_string(member.folder.path().join("notes")).unwrap_or_default();
-        eventually("the upgrade waits", || notes().contains("for the room of a task"));
+        eventually("the upgrade waits", || {
+            upgrade.is_finished() || notes().contains("--stop-first")
+        });
+        assert_contains!(notes(), "for the room of a task");
         assert_contains!(member.run("tepui explain || true"), "a host or a replica of its program");
         kill(Pid::from_raw(sleepers()[0]), Signal::SIGKILL).unwrap();
         assert_eq!(upgrade.join().unwrap(), Some(0), "{}", notes());
