@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use election::{Electing, WhoLeads};
 use hyper::body::{Body, Bytes};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 use libproc::{AskError, Pid, Security};
 
 use crate::addresses::pid_at;
@@ -25,9 +24,7 @@ pub async fn connect<B>(address: SocketAddr, security: &Security) -> io::Result<
 where
     B: Body<Data = Bytes, Error = Infallible> + 'static,
 {
-    let stream = libproc::http::connect(address, security).await?;
-    let opened = handshake(TokioIo::new(stream)).await;
-    let (sender, connection) = opened.map_err(io::Error::other)?;
+    let (sender, connection) = libproc::http::client::handshake(address, security).await?;
     // Its errors are also reported by its requests.
     tokio::task::spawn_local(async move { drop(connection.await) });
     Ok(sender)

@@ -7,11 +7,10 @@ use anyhow::{Result, anyhow, ensure};
 use api::programs::ProgramKey;
 use bytes::Bytes;
 use durable::tasks::exchange::{Orders, PATH, POLL};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::handshake;
+use http_body_util::{BodyExt as _, Limited};
 use hyper::{Request, header};
-use hyper_util::rt::TokioIo;
 use libproc::__private::derive_security;
+use libproc::http::{Body, client};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -41,14 +40,13 @@ pub(crate) async fn post<T: DeserializeOwned>(
 ) -> Result<(T, usize)> {
     let security =
         derive_security(key.as_ref(), is_tls.then(|| libproc::source_ip(host)).transpose()?)?;
-    let mut request = Request::post(target).header(header::HOST, host.to_string());
+    let mut request = Request::post(target);
     if let Some(authorization) = security.http_authorization() {
         request = request.header(header::AUTHORIZATION, authorization);
     }
-    let stream = timeout(CONNECT, libproc::http::connect(host, &security)).await??;
-    let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
+    let request = request.body(Body::Full(body))?;
     let answer = async move {
-        let (head, body) = sender.send_request(request.body(Full::new(body))?).await?.into_parts();
+        let (head, body) = client::send(host, &security, request, CONNECT).await?.into_parts();
         let json = Limited::new(body, ANSWER_MAX)
             .collect()
             .await
@@ -62,6 +60,5 @@ pub(crate) async fn post<T: DeserializeOwned>(
             json.len(),
         ))
     };
-    // The connection ends with the sender.
-    timeout(POLL + ANSWER, async { tokio::join!(answer, connection).0 }).await?
+    timeout(CONNECT + POLL + ANSWER, answer).await?
 }

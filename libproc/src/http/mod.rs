@@ -1,6 +1,8 @@
 //! HTTP on the port of a node. Requests are routed to processes and handled in their turns.
 
 mod bodies;
+#[cfg(feature = "http-client")]
+pub mod client;
 mod connect;
 mod front;
 mod guard;

@@ -8,15 +8,16 @@ use api::problems::{HostFacts, StoreReport};
 use api::programs::{ProgramKey, ProgramTask};
 use futures_util::future::join_all;
 use http_body_util::{BodyExt as _, Limited};
-use hyper_util::rt::TokioIo;
 use libproc::__private::derive_security;
 use libproc::Security;
-use libproc::http::{Body, Method, connect, header};
+use libproc::http::{Body, Method, client, header};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
 /// Time for a host to report on itself, which needs no request to its store.
 const HOST: Duration = Duration::from_secs(2);
+/// Time limit for connecting to a host or a replica.
+const CONNECT: Duration = Duration::from_secs(10);
 /// Maximum size of an answer, in bytes.
 const BYTES_MAX: usize = 16 << 10;
 
@@ -69,17 +70,13 @@ async fn request_json<T: DeserializeOwned>(
     path: &str,
     body: Option<String>,
 ) -> Option<T> {
-    let stream = TokioIo::new(connect(address, security).await.ok()?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.ok()?;
-    tokio::spawn(connection); // ends with the response
     let method = if body.is_some() { Method::POST } else { Method::GET };
     let mut request = hyper::Request::builder().method(method).uri(path);
-    request = request.header(header::HOST, address.to_string());
     if let Some(credentials) = security.http_authorization() {
         request = request.header(header::AUTHORIZATION, credentials);
     }
     let request = request.body(Body::Full(body.unwrap_or_default().into())).ok()?;
-    let response = sender.send_request(request).await.ok();
+    let response = client::send(address, security, request, CONNECT).await.ok();
     let body = response.filter(|response| response.status().is_success())?.into_body();
     serde_json::from_slice(&Limited::new(body, BYTES_MAX).collect().await.ok()?.to_bytes()).ok()
 }

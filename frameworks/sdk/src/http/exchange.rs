@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::client::conn::http1::SendRequest;
 use hyper::{Request, Response, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use libproc::Security;
-use libproc::http::connect;
+use libproc::http::{Body, client};
 use tokio::time::timeout;
 
 use mesos_api::Encoding;
@@ -87,7 +86,7 @@ pub(super) struct Connection {
     host: String,
     /// Address of the server.
     pub(super) peer: SocketAddr,
-    sender: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Body>,
 }
 
 impl Connection {
@@ -97,9 +96,9 @@ impl Connection {
         let addresses = addresses.map_err(|error| Trouble::Lookup(error.to_string()))?;
         let mut connected = Err(Trouble::Silent);
         for peer in addresses {
-            let connecting = timeout(PATIENCE, connect(peer, &credentials.security)).await;
+            let connecting = timeout(PATIENCE, client::open(peer, &credentials.security)).await;
             connected = match connecting {
-                Ok(Ok(stream)) => Ok((peer, stream)),
+                Ok(Ok(sender)) => Ok((peer, sender)),
                 Ok(Err(error)) => Err(Trouble::Connect(error)),
                 Err(_) => Err(Trouble::Silent),
             };
@@ -107,11 +106,7 @@ impl Connection {
                 break;
             }
         }
-        let (peer, stream) = connected?;
-        let begun = handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = begun.map_err(Trouble::Broken)?;
-        // It ends with the sender and the last response, which report errors.
-        tokio::spawn(connection);
+        let (peer, sender) = connected?;
         Ok(Connection { host: at.to_string(), peer, sender })
     }
 
@@ -134,7 +129,7 @@ impl Connection {
         if let Some(stream_id) = stream_id {
             request = request.header(STREAM_ID, stream_id);
         }
-        let request = request.body(Full::new(call))?;
+        let request = request.body(Body::Full(call))?;
         let sent = async {
             self.sender.ready().await?;
             self.sender.send_request(request).await
@@ -153,7 +148,7 @@ impl Connection {
         for (name, value) in request.headers() {
             sent = sent.header(name, value);
         }
-        let body = Full::new(request.body().clone());
+        let body = Body::Full(request.body().clone());
         let sent = sent.uri(request.uri()).body(body)?;
         self.sender.ready().await.map_err(Trouble::Broken)?;
         let response = self.sender.send_request(sent).await;
@@ -202,7 +197,8 @@ impl Connection {
     /// Returns a connection that seems to be open, and ends as soon as another task runs.
     pub(super) async fn about_to_close() -> Connection {
         let (stream, server) = tokio::io::duplex(1);
-        let (sender, connection) = handshake(TokioIo::new(stream)).await.unwrap();
+        let stream = hyper_util::rt::TokioIo::new(stream);
+        let (sender, connection) = hyper::client::conn::http1::handshake(stream).await.unwrap();
         tokio::spawn(async move { drop((connection, server)) });
         Connection {
             host: "localhost".to_owned(),

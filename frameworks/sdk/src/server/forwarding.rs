@@ -9,10 +9,9 @@ use api::audit::IDENTITY;
 use api::authority::{CLIENT, Requester};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::handshake;
-use hyper_util::rt::TokioIo;
 use libproc::Security;
-use libproc::http::{Body, ClientIp, Request, Respond as _, Response, StatusCode, connect, header};
+use libproc::http::client::{SendError, send};
+use libproc::http::{Body, ClientIp, Request, Respond as _, Response, StatusCode, header};
 use libproc::security::{Caller, Shown};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -64,13 +63,10 @@ impl Forwarding {
     /// Returns the response of the leader. `None`: the request was not sent.
     pub(super) async fn run(self, security: Security) -> Option<Response> {
         let Forwarding { request, leader } = self;
-        let stream = timeout(CONNECTING, connect(leader, &security)).await.ok()?.ok()?;
-        let (mut sender, connection) = handshake(TokioIo::new(stream)).await.ok()?;
-        let sent = sender.send_request(request.map(http_body_util::Full::new));
-        // The connection ends with the response, which reports errors.
-        tokio::spawn(connection);
+        let sent = send(leader, &security, request.map(Body::Full), CONNECTING);
         Some(match timeout(ANSWER, sent).await {
             Ok(Ok(response)) => response.map(streamed),
+            Ok(Err(SendError::Unsent(_))) => return None,
             Ok(Err(_)) | Err(_) => {
                 let text = format!(
                     "The leader at {leader} did not answer. It may have carried out the request.\n"

@@ -2,16 +2,19 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use api::audit::IDENTITY;
 use api::authority::{CLIENT, Requester};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use libproc::Security;
-use libproc::http::{Body, Request, StatusCode, connect, header};
+use libproc::http::client::send;
+use libproc::http::{Body, Request, StatusCode, header};
 use libproc::security::{Caller, Shown};
 
 use crate::http::api_error::ApiError;
+
+/// Time limit for connecting to a node.
+const CONNECT: Duration = Duration::from_secs(30);
 
 /// Error of a connection.
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
@@ -85,16 +88,7 @@ impl Upstream {
         if let Some(identity) = &self.identity {
             headers.insert(IDENTITY, identity.clone());
         }
-        let mut sender = self.open().await?;
-        Ok(sender.send_request(request).await?)
-    }
-
-    async fn open(&self) -> Result<SendRequest<Body>, Failure> {
-        let stream = connect(self.to, &self.security).await?;
-        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-        // The connection ends with the response, which reports errors.
-        tokio::spawn(connection);
-        Ok(sender)
+        Ok(send(self.to, &self.security, request, CONNECT).await?)
     }
 }
 
