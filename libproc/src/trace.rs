@@ -30,6 +30,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -312,6 +313,46 @@ impl Drop for Entered {
 /// For code outside processes that starts or continues a trace.
 pub fn resume(context: TraceContext) -> Entered {
     begin(context, None)
+}
+
+/// Guard returned by [`switch`]. Restores the previous context when dropped.
+#[doc(hidden)]
+#[must_use = "dropped at once, it covers nothing"]
+pub struct Switched {
+    /// `None`: the context is unchanged.
+    before: Option<Option<TraceContext>>,
+    _not_send: PhantomData<*const ()>,
+}
+
+impl Drop for Switched {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(before) = self.before {
+            replace(before);
+        }
+    }
+}
+
+/// Like [`resume`], but `None` leaves the current trace. For queued work, which may run in the turn of another request.
+#[doc(hidden)]
+#[inline]
+pub fn switch(context: Option<&TraceContext>) -> Switched {
+    let before = (context.is_some() || IN_TRACE.get()).then(|| replace(context.copied()));
+    Switched { before, _not_send: PhantomData }
+}
+
+/// Runs a pinned future in the trace of `context`. `None`: outside any trace.
+///
+/// A spawned task continues the current trace with `tokio::spawn(trace::within(trace::current(), Box::pin(work)))`.
+#[inline]
+pub fn within<F: Future + Unpin>(
+    context: Option<TraceContext>,
+    mut future: F,
+) -> impl Future<Output = F::Output> + Unpin {
+    std::future::poll_fn(move |cx| {
+        let _trace = switch(context.as_ref());
+        Pin::new(&mut future).poll(cx)
+    })
 }
 
 /// Like [`resume`], but does nothing for `None`.

@@ -8,8 +8,10 @@ use tracing_subscriber::EnvFilter;
 pub fn init() {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
     // An error means that the program already has a logger.
-    let _ =
-        tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
+    let _ = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(|| default_log::Lines(std::io::stderr()))
+        .try_init();
 }
 
 /// Converts the result of a program to its exit code. Prints errors with their causes.

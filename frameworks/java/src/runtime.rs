@@ -53,7 +53,7 @@ fn start() -> Result<Network, String> {
     // Only show warnings, because Spark users read standard error.
     let log = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
     let log = log.with_ansi(std::io::stderr().is_terminal());
-    let _ = log.with_writer(std::io::stderr).try_init();
+    let _ = log.with_writer(|| default_log::Lines(std::io::stderr())).try_init();
     let (jobs, mut waiting) = unbounded_channel::<Job>();
     let (tell, started) = channel();
     let serve = move || {

@@ -7,6 +7,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
+use default_log::OneLine;
 use mesos_api::verbosity::LogSwitch;
 use os::log_lines;
 use telemetry::Exporter;
@@ -271,7 +272,8 @@ impl MakeWriter<'_> for LogLines {
 
 impl Write for LogLine {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        let text = for_stderr(self.0, String::from_utf8_lossy(event).into_owned());
+        let text = String::from_utf8_lossy(event);
+        let text = for_stderr(self.0, format!("{}\n", OneLine(text.trim_end_matches('\n'))));
         log_lines::writer().write_all(text.as_bytes()).map(|()| event.len())
     }
 

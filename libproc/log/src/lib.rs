@@ -3,6 +3,8 @@
 //! Prints information of the program, and warnings of the runtime, to standard error. `RUST_LOG` replaces these levels.
 
 mod fallback;
+mod lines;
+mod panics;
 
 use std::io::{self, Write};
 use std::sync::{Once, OnceLock};
@@ -12,6 +14,9 @@ use tracing::subscriber::NoSubscriber;
 use tracing::{Dispatch, Subscriber, dispatcher};
 use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
+
+pub use lines::{Lines, OneLine};
+pub use panics::escape_panics;
 
 /// Crates of the runtime. Their information concerns their own developers.
 const RUNTIME: [&str; 11] = [
@@ -36,7 +41,9 @@ static SINK: OnceLock<Sink> = OnceLock::new();
 static INSTALLED: OnceLock<()> = OnceLock::new();
 
 /// Sets up the log for all threads, unless the program has a subscriber. The program cannot install one afterwards.
+/// Also [escapes panics](escape_panics).
 pub fn install() {
+    escape_panics();
     if tracing::subscriber::set_global_default(subscriber()).is_ok() {
         INSTALLED.get_or_init(|| ());
         report_invalid_levels();
@@ -90,7 +97,8 @@ fn subscriber() -> impl Subscriber + Send + Sync {
         Targets::new().with_default(LevelFilter::INFO).with_targets(runtime)
     });
     // A full disk must not end the program.
-    let lines = tracing_subscriber::fmt::layer().with_writer(|| Output).log_internal_errors(false);
+    let lines =
+        tracing_subscriber::fmt::layer().with_writer(|| Lines(Output)).log_internal_errors(false);
     let log = tracing_subscriber::registry().with(lines.with_ansi(false));
     // Spans with this target name the entity of a line.
     log.with(levels.with_target("entity", LevelFilter::INFO))

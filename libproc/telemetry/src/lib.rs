@@ -122,7 +122,8 @@ impl From<TelemetryError> for std::io::Error {
 /// The address of the collector or `RUST_LOG` is invalid, or the program already has a `tracing` subscriber.
 pub fn start(service: &str) -> Result<Exporter, TelemetryError> {
     let exporter = Exporter::from_env(service)?;
-    let logs = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(std::io::stderr);
+    let logs = tracing_subscriber::fmt::layer().with_ansi(false);
+    let logs = logs.with_writer(|| default_log::Lines(std::io::stderr()));
     let subscriber =
         tracing_subscriber::registry().with(exporter.layer()).with(logs.with_filter(logged()?));
     tracing::subscriber::set_global_default(subscriber)

@@ -120,6 +120,9 @@ impl Program {
     }
 
     pub(super) fn set_up_log(&self) {
+        if !self.kinds.entities.is_empty() {
+            default_log::escape_panics(); // first, because it keeps any other hook
+        }
         panics::record_places();
         match self.needs_cluster {
             // Such a program may install a subscriber in `main`, or in an actor.
