@@ -11,6 +11,7 @@ mod failure_conversions;
 pub(crate) mod http_client;
 pub(crate) mod index;
 mod log;
+pub(crate) mod memory;
 pub(crate) mod pool;
 pub(crate) mod promise;
 pub(crate) mod reply;

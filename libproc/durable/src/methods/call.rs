@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::methods::client::Client;
 use crate::methods::failure::{Failure, Result};
+use crate::methods::memory::calls::{Expected, size_of};
 use crate::methods::reply::method_of;
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, Publishes, Subscribe};
@@ -87,6 +88,8 @@ impl Target {
                 result(match &via {
                     Via::Node(client) => {
                         let entities = client.entities::<A>(&key)?;
+                        let mut expected = Expected::new(A::KIND, method, &|| size_of(&message));
+                        expected.admit().await?;
                         let asked = async {
                             match delivery {
                                 Delivery::AtMostOnce => entities.ask(&key, message).await,
@@ -102,7 +105,7 @@ impl Target {
                             failure = abandoned(client, method.promised.is_some()) => return Err(failure),
                         };
                         match reply {
-                            Ok(reply) => reply,
+                            Ok(reply) => expected.arrived(&|| size_of(&reply)).map(|()| reply)?,
                             Err(error) => {
                                 return Err(failure_of(client.store(), error, A::KIND, &key).await);
                             }

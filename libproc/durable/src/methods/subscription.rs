@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::methods::client::Client;
 use crate::methods::failure::{Failure, Result};
+use crate::methods::memory::calls::Expected;
 use crate::methods::reply;
 use crate::methods::store_state::failure_of;
 
@@ -164,10 +165,13 @@ pub(crate) async fn open<A: Entity, M: Wire, S: Send + 'static, E: Send + 'stati
 ) -> Result<Items<S, E>> {
     client.check_entity(A::KIND, &key)?;
     let method = reply::method_of::<A>(M::NAME);
+    let mut expected = Expected::new(A::KIND, method, &|| 0);
+    expected.admit().await.map_err(Failure::reconnecting)?;
     let raw = match client.store().subscribe((A::KIND, &key), message, after).await {
         Ok(raw) => raw,
         Err(ended) => return Err(failure::<M>(&client, (A::KIND, &key), method, ended).await),
     };
+    expected.arrived(&|| raw.snapshot_bytes()).map_err(Failure::reconnecting)?;
     let stopped = client.stopped();
     let items = unfold(Some((raw, client, key)), move |state| async move {
         let (mut raw, client, key) = state?;

@@ -5,10 +5,11 @@
 //!
 //! This file checks and routes requests. `calls` converts between JSON and the types of a kind, `headers` checks what
 //! HTTP lets a client demand, and `page` serves the page of the program. `server` accepts connections up to its
-//! `capacity`, `large` limits the memory of bodies, and each `connection` watches its `socket` for `stalls`.
+//! `capacity`, `bodies` reads requests, and each `connection` watches its `socket` for `stalls`.
 //! `events` sends server-sent events.
 
 mod arguments;
+mod bodies;
 mod calls;
 mod capacity;
 mod connection;
@@ -17,7 +18,6 @@ mod headers;
 mod health;
 #[cfg(feature = "test")]
 pub(crate) mod in_memory;
-mod large;
 mod page;
 mod query;
 mod server;

@@ -5,6 +5,7 @@
 mod design;
 mod endings;
 mod machines;
+mod memory;
 mod methods;
 mod mistakes;
 mod office;

@@ -87,6 +87,15 @@ impl RawSubscription {
         Ok(subscription)
     }
 
+    /// Returns the size of the snapshot that was not returned yet, in bytes.
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> usize {
+        match self.connection.as_ref().and_then(|it| it.snapshot.as_ref()) {
+            Some(RawUpdate::Snapshot { reply, .. }) => reply.len(),
+            _ => 0,
+        }
+    }
+
     /// Returns the next update. Connects again after any interruption.
     ///
     /// # Errors

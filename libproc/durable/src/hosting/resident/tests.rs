@@ -201,7 +201,7 @@ impl Deployment {
         let tokens = Tokens::derived(self.instance.access.clone());
         let mut host =
             Resident::new(app, node.clone(), store.clone(), tokens, check).deployed(None);
-        host.served.capacity.served = CONNECTIONS_MAX;
+        host.served.capacity.sockets = CONNECTIONS_MAX;
         let (port, (stop, stopped)) = (Port::bind(HERE)?, oneshot::channel());
         let http = port.address()?;
         let ended = spawn_local(host.serve(1, port, stopped, || {}));

@@ -13,6 +13,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::poll_fn;
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, header};
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -31,32 +32,60 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// The last id of a stream whose entity was deleted.
 const DELETED: &str = "deleted";
 
+/// Name of the query parameter that replaces the header `Last-Event-ID`.
+pub(crate) const POSITION: &str = "last_event_id";
+
 /// Marks the response to a subscription, also a transient failure.
 #[derive(Clone, Copy)]
 pub(crate) struct IsSubscription;
 
 /// Extracts the position from which a browser continues a subscription: the header `Last-Event-ID`. `None`: it begins.
+///
+/// Without the header, the query parameter `last_event_id` counts, because a new `EventSource` cannot send headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastEventId(pub Option<Position>);
 
 impl LastEventId {
     pub(crate) fn of(headers: &HeaderMap) -> Result<LastEventId> {
-        match headers.get("last-event-id").map(|value| value.to_str().unwrap_or("?")) {
+        let text = headers.get("last-event-id").map(|value| value.to_str().unwrap_or("?"));
+        LastEventId::parse("Last-Event-ID", text)
+    }
+
+    /// Falls back to the position in a query. A browser that reconnects repeats its URL, so the header is newer.
+    pub(crate) fn or_in(self, query: &str) -> Result<LastEventId> {
+        match (self.0, query.split('&').find_map(position_in)) {
+            (None, Some(text)) => {
+                LastEventId::parse(POSITION, Some(&percent_decode_str(text).decode_utf8_lossy()))
+            }
+            _ => Ok(self),
+        }
+    }
+
+    fn parse(name: &str, text: Option<&str>) -> Result<LastEventId> {
+        match text {
             None | Some("") => Ok(LastEventId(None)),
             Some(DELETED) => Err(Failure::deleted()),
             Some(text) => match text.parse() {
                 Ok(position) => Ok(LastEventId(Some(position))),
-                Err(error) => Err(Failure::bad_request(format!("Last-Event-ID has an {error}"))),
+                Err(error) => Err(Failure::bad_request(format!("{name} has an {error}"))),
             },
         }
     }
+}
+
+fn position_in(pair: &str) -> Option<&str> {
+    pair.strip_prefix(POSITION)?.strip_prefix('=')
+}
+
+pub(crate) fn without_position(query: &str) -> String {
+    Vec::from_iter(query.split('&').filter(|pair| position_in(pair).is_none())).join("&")
 }
 
 impl<S: Sync> FromRequestParts<S> for LastEventId {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<LastEventId> {
-        LastEventId::of(&parts.headers)
+        LastEventId::of(&parts.headers)?.or_in(parts.uri.query().unwrap_or_default())
     }
 }
 
@@ -147,12 +176,7 @@ pub(crate) fn response<S: Send + 'static, E: Serialize + Send + 'static>(
 }
 
 fn with_body(body: Body) -> Response {
-    // The last header keeps nginx from collecting events.
-    let headers = [
-        (header::CONTENT_TYPE, EVENT_STREAM),
-        (header::CACHE_CONTROL, "no-cache"),
-        (header::HeaderName::from_static("x-accel-buffering"), "no"),
-    ];
+    let headers = [(header::CONTENT_TYPE, EVENT_STREAM), (header::CACHE_CONTROL, "no-cache")];
     let mut response = (headers, body).into_response();
     response.extensions_mut().insert(IsSubscription);
     response

@@ -19,7 +19,7 @@ enum Input {
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Argument {
-    name: &'static str,
+    pub(super) name: &'static str,
     input: Input,
 }
 

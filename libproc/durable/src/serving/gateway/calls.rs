@@ -20,6 +20,7 @@ use super::query;
 use crate::methods::client::Client;
 use crate::methods::encoded::{self, Format};
 use crate::methods::failure::Failure;
+use crate::methods::memory::calls::Expected;
 use crate::methods::reply;
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, sse};
@@ -137,6 +138,8 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
             Way::Call(Box::new(move |key, request, (format, body)| {
                 let (entities, client) = (entities.clone(), client.clone());
                 Box::pin(async move {
+                    let mut expected = Expected::new(A::KIND, method, &|| body.len());
+                    expected.admit().await?;
                     let (message, json) = match format {
                         Format::Json => {
                             let json = object(method.name, body)?;
@@ -146,7 +149,7 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                     };
                     // Only a request with an id can wait for a promise.
                     let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
-                    match entities
+                    let reply = match entities
                         .ask_from_json(&key, (message, json), request, method.is_read)
                         .await
                     {
@@ -159,7 +162,8 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                         }
                         Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
                         Err(error) => Err(failure_of(client.store(), error, A::KIND, &key).await),
-                    }
+                    }?;
+                    expected.arrived(&|| reply.len()).map(|()| reply)
                 })
             }))
         };
@@ -174,6 +178,13 @@ async fn subscribe<A: Entity, M: Wire>(
     after: Option<Position>,
 ) -> Result<Response, Failure> {
     let method = reply::method_of::<A>(M::NAME);
+    let is_argument = || arguments::of::<M>().iter().flatten().any(|it| it.name == sse::POSITION);
+    let (after, query) = match format {
+        Format::Json if query.contains(sse::POSITION) && !is_argument() => {
+            (sse::LastEventId(after).or_in(&query)?.0, sse::without_position(&query))
+        }
+        _ => (after, query),
+    };
     let message = |quotes_all| parse::<M>(method.name, &query::object::<M>(&query, quotes_all)?);
     let message = match format {
         // A type that wraps a string can have a value such as `12`.
@@ -251,7 +262,9 @@ fn parse<M: Wire>(name: &str, body: &[u8]) -> Result<M, Failure> {
 
 async fn state<A: Entity>(store: Store, key: String) -> Outcome {
     let kind = A::KIND;
-    match store.read::<A>(&key).await {
+    let mut expected = Expected::new(kind, Method::new("state", ""), &|| 0);
+    expected.admit().await?;
+    let state = match store.read::<A>(&key).await {
         Ok(Some(state)) => values::write_json(&state).map_err(|error| {
             Failure::internal(format!("{kind}/{key} cannot be written as JSON: {error}"))
         }),
@@ -261,5 +274,6 @@ async fn state<A: Entity>(store: Store, key: String) -> Outcome {
         }
         Err(error @ CheckError::Storage(_)) => Err(Failure::unavailable(error)),
         Err(error) => Err(Failure::internal(error.to_string())),
-    }
+    }?;
+    expected.arrived(&|| state.len()).map(|()| state)
 }

@@ -13,12 +13,11 @@ use std::time::Duration;
 use axum::extract::ConnectInfo;
 use axum_core::body::Body;
 use axum_core::response::{IntoResponse as _, Response};
-use bytes::{Bytes, BytesMut};
-use entities::__private::memory_percent;
+use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{self, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode, Version};
@@ -27,21 +26,16 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::capacity::{Admitted, Ticket};
-use super::large::Unread;
+use super::bodies::{self, BODY};
+use super::events::{self, Events, Paced};
 use super::server::{Listening, Phase};
 use super::socket::Socket;
 use super::stalls::{Awaited, CHECK, Stalls};
-use super::{REPLY, Route, Routes, events};
+use super::{REPLY, Route, Routes};
 use crate::methods::failure::Failure;
+use crate::methods::memory::{CONNECTION, LARGE, STREAM, Use, calls, exhausted};
 use crate::methods::subscription::sse::{self, IsSubscription};
 
-/// Maximum size of a request body, in bytes.
-pub(super) const BODY_MAX: usize = 1 << 20;
-/// Maximum size of a rejected body that is read, in bytes. Clients that are still sending often miss the response.
-const DISCARDED_MAX: usize = 16 << 20;
-/// Maximum time for receiving a body.
-const BODY: Duration = Duration::from_secs(30);
 /// Maximum size of the headers of a request, in bytes.
 const HEADERS_MAX: usize = 64 << 10;
 /// Time after which a connection without a request is closed.
@@ -52,8 +46,6 @@ const LINGER: Duration = Duration::from_millis(250);
 const EXCESS_IDLE: Duration = Duration::from_secs(1);
 /// Maximum pause within a response to a client that has closed its side. Usually, such a client has disconnected.
 const HALF_CLOSED: Duration = Duration::from_millis(500);
-/// Maximum time for sending a response for which there is no room.
-const CROWDED_BODY: Duration = Duration::from_secs(1);
 /// Frames of HTTP/2: empty settings, and `GOAWAY` with the code `HTTP_1_1_REQUIRED` and a text.
 const HTTP_1_REQUIRED: &[u8] =
     b"\0\0\0\x04\0\0\0\0\0\0\0\x14\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0duse HTTP/1.1";
@@ -62,7 +54,7 @@ pub(super) struct Connection {
     port: Rc<Listening>,
     socket: Socket,
     client: SocketAddr,
-    admitted: Admitted,
+    admitted: Use,
     /// Number of requests that have begun.
     requests: Cell<u64>,
     /// True from the head of a request until the head of its response.
@@ -70,11 +62,28 @@ pub(super) struct Connection {
     /// Ends the request whose body has stalled.
     body_stalled: Notify,
     /// Server-sent events that follow when hyper has sent their head. `None`: there are none.
-    events: RefCell<Option<Body>>,
-    /// True once a response had no room. The connection then ends, to leave room for calls.
-    lacks_room: Cell<bool>,
-    /// Set while a large response waits for the client.
-    unread: Cell<Option<Unread>>,
+    events: RefCell<Option<Events>>,
+    /// True if the connection ends after its response: to leave room for calls, or because a body was not read.
+    must_close: Cell<bool>,
+    /// True if the client may still be sending its last request.
+    has_unread_input: Cell<bool>,
+}
+
+/// The properties of a request that decide how a long-lived response is sent.
+#[derive(Clone, Copy)]
+struct Asked {
+    version: Version,
+    /// True if the request can be refused after its route has run.
+    may_repeat: bool,
+    /// True if hyper must still read the body of the request, or omit that of the response.
+    needs_hyper: bool,
+}
+
+impl Asked {
+    fn of(head: &Parts, has_body: bool) -> Asked {
+        let needs_hyper = has_body || head.method == Method::HEAD;
+        Asked { version: head.version, may_repeat: head.method.is_safe(), needs_hyper }
+    }
 }
 
 impl Connection {
@@ -82,9 +91,10 @@ impl Connection {
         port: Rc<Listening>,
         socket: Socket,
         client: SocketAddr,
-        admitted: Admitted,
+        admitted: Use,
     ) -> Connection {
-        let (requests, is_handling, body_stalled, events, lacks_room, unread) = Default::default();
+        let (requests, is_handling, body_stalled, events, must_close, has_unread_input) =
+            Default::default();
         Connection {
             port,
             socket,
@@ -94,33 +104,35 @@ impl Connection {
             is_handling,
             body_stalled,
             events,
-            lacks_room,
-            unread,
+            must_close,
+            has_unread_input,
         }
     }
 
     fn is_served(&self) -> bool {
-        self.admitted != Admitted::OnlyHealth
+        self.admitted != Use::Health
     }
 
     pub(super) async fn serve(self) {
         tokio::select! {
             biased; // the others look at what was just sent and received
             () = async {
+                let (pool, estimates) = (self.port.pool.clone(), self.port.estimates.clone());
                 // Boxed, so that a stream does not keep this memory.
-                let body = Box::pin(self.serve_requests()).await;
-                if let Some(body) = body {
-                    let _ = self.port.unsent.send(body, self.socket.clone()).await; // concerns only the client
+                let events = Box::pin(calls::counted(pool, estimates, self.serve_requests())).await;
+                if let Some(events) = events {
+                    let _ = events.send(self.socket.clone()).await; // concerns only the client
+                } else if self.has_unread_input.get() {
+                    Box::pin(self.drain()).await;
                 }
             } => {}
             () = self.stalled() => {}
             () = self.abandoned() => {}
-            () = self.overdue() => {}
         }
     }
 
     /// Answers requests. Returns the events that remain to be sent, if the last response has any.
-    async fn serve_requests(&self) -> Option<Body> {
+    async fn serve_requests(&self) -> Option<Events> {
         let service = service_fn(|request| self.respond(request).map(Ok::<_, Infallible>));
         let mut http = http1::Builder::new();
         // With `half_close`, hyper reads only when it needs a request or a body.
@@ -137,19 +149,26 @@ impl Connection {
             }
             self.socket.traffic().is_read_pending = false; // a route may have dropped its body
             let served = connection.as_mut().poll(cx);
-            if !self.socket.traffic().is_write_pending {
-                self.unread.take();
-            }
             let is_head_sent =
                 self.events.borrow().is_some() && !self.socket.traffic().is_write_pending;
             if served.is_pending() && is_head_sent { Poll::Ready(Ok(())) } else { served }
         });
         let Err(error) = served.await else { return self.events.take() };
         // Other errors concern only the client.
+        self.has_unread_input.set(error.is_parse());
         if error.is_parse_version_h2() {
-            let _ = timeout(EXCESS_IDLE, refuse_http_2(self.socket.clone())).await;
+            let _ = self.socket.clone().write_all(HTTP_1_REQUIRED).await;
         }
         None
+    }
+
+    /// Lets the client finish its request, so that it can read the response.
+    async fn drain(&self) {
+        let within = if self.is_served() { BODY } else { EXCESS_IDLE };
+        tokio::select! {
+            _ = timeout(within, bodies::drain(self.socket.clone())) => {}
+            () = self.port.closed() => {}
+        }
     }
 
     /// Completes when the client is too slow.
@@ -162,8 +181,8 @@ impl Connection {
             let output = traffic.is_write_pending.then_some(Awaited::Reading);
             let awaited = output.or(traffic.is_read_pending.then_some(input));
             let wait = awaited.map(|awaited| (awaited, self.requests.get()));
-            if stalls.is_stalled(wait, traffic.bytes, self.port.occupancy.admit() != Admitted::All)
-            {
+            let holds_memory = awaited == Some(Awaited::Body) && self.port.pool.is_short();
+            if stalls.is_stalled(wait, traffic.bytes, holds_memory || !self.port.has_room()) {
                 match awaited {
                     Some(Awaited::Body) => self.body_stalled.notify_waiters(),
                     _ => return,
@@ -194,15 +213,15 @@ impl Connection {
     /// Returns true if the client may have more success with a new connection.
     fn is_refused(&self, response: &Response) -> bool {
         match self.admitted {
-            _ if self.lacks_room.get() => true,
-            Admitted::All => false,
-            Admitted::ExceptRoutes => response.status() == StatusCode::SERVICE_UNAVAILABLE,
-            Admitted::OnlyHealth => true,
+            _ if self.must_close.get() => true,
+            Use::Route => false,
+            Use::Call => response.status() == StatusCode::SERVICE_UNAVAILABLE,
+            _ => true,
         }
     }
 
     fn crowded(&self) -> Failure {
-        let served = self.port.occupancy.open();
+        let served = self.port.pool.connections();
         Failure::unavailable(format_args!(
             "this host has {served} connections, and lacks memory or open files for more"
         ))
@@ -223,12 +242,19 @@ impl Connection {
         self.requests.update(|requests| requests + 1);
         self.is_handling.set(true);
         let is_from_event_source = sse::is_from_event_source(request.headers());
-        let may_repeat = request.method() == Method::GET;
-        let mut response = self
-            .answer(request)
-            .await
-            .and_then(|it| self.admit_whole(it, may_repeat))
-            .into_response();
+        let may_repeat = request.method().is_safe();
+        let (head, body) = request.into_parts();
+        let is_withheld = head.headers.contains_key(header::EXPECT);
+        self.has_unread_input.set(!body.is_end_stream());
+        let mut body = Some(body);
+        let answer = self.answer(head, &mut body).await;
+        calls::release_reply(); // the socket counts the response
+        let mut response = answer.and_then(|it| self.admit_whole(it, may_repeat)).into_response();
+        if let Some(body) = body.as_mut().filter(|_| self.has_unread_input.get()) {
+            let is_discarded = !is_withheld && Box::pin(bodies::discard(body)).await;
+            self.has_unread_input.set(!is_discarded);
+            self.must_close.update(|must_close| must_close || !is_discarded);
+        }
         if response.extensions().get::<IsSubscription>().is_some() {
             match response.status() {
                 StatusCode::OK => self.socket.expect_acknowledgements(),
@@ -245,196 +271,135 @@ impl Connection {
         response
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response, Failure> {
-        let (head, body) = request.into_parts();
+    /// Answers a request. Only a route of the program takes the `body`.
+    async fn answer(&self, head: Parts, body: &mut Option<Incoming>) -> Result<Response, Failure> {
         let route = self.port.gateway.route(&head)?;
-        let mut _waiting = None;
+        let (mut _waiting, mut _reserved) = (None, None);
         let body = match route {
             // Refused before its method runs.
-            Route::Subscription(..) if !self.is_served() || self.admit_stream().is_err() => {
+            Route::Subscription(..) if !self.is_served() || self.admit_long(STREAM).is_err() => {
                 return Err(self.crowded().reconnecting());
             }
             Route::Subscription(..) => {
                 let response = self.port.gateway.answer(route, Bytes::new()).await;
                 let response =
                     response.map_err(|it| if it.is_returned() { it } else { it.reconnecting() })?;
-                return self.send_long(response, head.version == Version::HTTP_11);
+                return self.send_long(response, Asked::of(&head, self.has_unread_input.get()));
             }
             Route::Health if self.is_ending() => {
                 return Err(Failure::unavailable("this host is stopping"));
             }
             Route::Health => Bytes::new(),
             _ if !self.is_served() => return Err(self.crowded()),
-            Route::Own(_)
-                if self.admitted != Admitted::All
-                    && self.port.occupancy.admit() != Admitted::All =>
-            {
+            Route::Own(_) if self.admitted != Use::Route && !self.port.has_room() => {
                 return Err(self.crowded());
             }
-            Route::Own(routes) => {
-                return self.run_route(routes, Request::from_parts(head, body)).await;
-            }
+            Route::Own(routes) => return self.run_route(routes, head, body).await,
             Route::Kinds | Route::Metrics(_) | Route::Fixed(_) | Route::State(..) => Bytes::new(),
             Route::Message { .. } | Route::Page(_) => {
-                // A call that may wait for long counts like a long response.
+                let read = bodies::read(body.as_mut().expect("no route has run"), &self.port.pool);
+                let (body, reserved) = self.receive(read).await??;
+                self.has_unread_input.set(false);
+                // A promise may be open for days, so other requests must not wait for its memory.
                 if matches!(route, Route::Message { is_promise: true, .. }) {
-                    _waiting = Some(
-                        self.port
-                            .occupancy
-                            .enter_body(|| self.memory_percent())
-                            .ok_or_else(|| self.crowded())?,
-                    );
+                    self.admit_long(CONNECTION + body.len())?;
+                    _waiting = Some(self.socket.long_lived(CONNECTION));
+                } else {
+                    _reserved = reserved;
                 }
-                let read = read(body, head.headers.contains_key(header::EXPECT));
-                self.receive(timeout(BODY, read)).await?.map_err(|_| {
-                    let text =
-                        format!("the body did not arrive within {BODY:?}: send the request again");
-                    Failure::new(408, text)
-                })??
+                body
             }
         };
-        // A promise may be open for days, and its request is then no longer copied.
-        let bytes =
-            if matches!(route, Route::Message { is_promise: false, .. }) { body.len() } else { 0 };
-        let admitted = timeout(REPLY, self.port.large.admit_request(bytes)).await;
-        let _turn = admitted.map_err(|_| {
-            Failure::unavailable("this host lacks the memory for more large requests")
-        })?;
         self.port.gateway.answer(route, body).await
     }
 
-    /// Counts a response of a known size. Without room, the rule of [`admit_body`](Connection::admit_body) applies.
+    /// Refuses a large response without room, if its request is safe to repeat.
     fn admit_whole(&self, response: Response, may_repeat: bool) -> Result<Response, Failure> {
         let bytes = response.body().size_hint().exact().unwrap_or(0) as usize;
-        if let Some((unread, has_room)) =
-            self.port.large.admit_response(bytes, || self.memory_percent())
-        {
-            self.lacks_room.set(!has_room);
-            if !has_room && may_repeat {
-                return Err(self.crowded());
+        if bytes >= LARGE {
+            if may_repeat && !self.port.pool.fits(Use::Output, bytes) {
+                return Err(exhausted());
             }
-            self.unread.set(Some(unread));
+            self.socket.limit_unsent();
         }
         Ok(response)
+    }
+
+    /// Admits a request whose response cannot be refused, because its route may have an effect.
+    async fn admit_effect(&self) -> Result<(), Failure> {
+        if self.port.is_overdrawn.get() {
+            self.admit_long(CONNECTION)?;
+            self.port.is_overdrawn.set(false);
+        }
+        if !self.port.pool.fits(Use::Output, 0) {
+            bodies::reserve(&self.port.pool, Use::Output, 0).await?;
+        }
+        Ok(())
     }
 
     async fn run_route(
         &self,
         routes: &Routes,
-        mut request: Request<Incoming>,
+        head: Parts,
+        body: &mut Option<Incoming>,
     ) -> Result<Response, Failure> {
         let _running = (!self.is_ending()).then(|| self.port.routes.subscribe());
-        let upgrade = request.headers().get(header::UPGRADE);
+        let asked = Asked::of(&head, self.has_unread_input.get());
+        let _reserved =
+            bodies::admit(body.as_ref().expect("no route has run"), &self.port.pool).await?;
+        let upgrade = head.headers.get(header::UPGRADE);
         let is_websocket =
             upgrade.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket"));
-        let ticket = is_websocket.then(|| self.admit_websocket()).transpose()?;
-        // Events are refused after their route has run, so the request must be safe to repeat.
-        let may_stream = request.method() == Method::GET
-            && request.version() == Version::HTTP_11
-            && request.body().is_end_stream();
+        if is_websocket {
+            self.admit_long(STREAM)?;
+        } else if !asked.may_repeat {
+            self.admit_effect().await?;
+        }
+        let mut request = Request::from_parts(head, body.take().expect("no route has run"));
         request.extensions_mut().insert(ConnectInfo(self.client));
         let response = AssertUnwindSafe(routes(request)).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";
         let response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let memory = self.port.gateway.served.store.memory_limit();
-            let mut admits = self.port.large.clone().writes(move || memory_percent(memory));
-            self.socket.limit_writes(move |bytes| {
-                let _kept_until_closed = &ticket;
-                admits(bytes)
-            });
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return self.send_long(response, asked);
         }
-        self.send_long(response, may_stream)
+        let phase = self.port.phase.clone();
+        self.socket.upgrade(is_websocket, move || *phase.borrow() != Phase::Serving);
+        self.has_unread_input.set(false); // all further input belongs to the route
+        Ok(response)
     }
 
-    /// Counts a response that may never end, or refuses it. `may_stream`: its request is safe to repeat.
-    fn send_long(&self, mut response: Response, may_stream: bool) -> Result<Response, Failure> {
-        let has_events = may_stream && events::is_stream(&response);
-        if has_events {
-            let is_subscription = response.extensions().get::<IsSubscription>().is_some();
-            self.admit_stream().map_err(|failure| {
-                if is_subscription { failure.reconnecting() } else { failure }
-            })?;
-            self.events.replace(Some(events::take(&mut response)));
+    /// Counts a response that may never end, or refuses it.
+    fn send_long(&self, mut response: Response, asked: Asked) -> Result<Response, Failure> {
+        if response.body().size_hint().exact().is_some() {
+            return Ok(response);
         }
-        if has_events || response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            self.socket.become_stream(self.port.occupancy.stream_ticket());
-        } else if response.body().size_hint().exact().is_none() {
-            return self.admit_body(response, may_stream);
+        let is_stream = events::is_stream(&response);
+        let leaves_hyper = is_stream && !asked.needs_hyper;
+        let bytes = if leaves_hyper { STREAM } else { CONNECTION };
+        match self.admit_long(bytes) {
+            Ok(()) => {}
+            Err(_) if !asked.may_repeat => self.port.is_overdrawn.set(true),
+            Err(failure) if response.extensions().get::<IsSubscription>().is_some() => {
+                return Err(failure.reconnecting());
+            }
+            Err(failure) => return Err(failure),
+        }
+        self.socket.limit_unsent();
+        let (pool, counted) = (self.port.pool.clone(), self.socket.long_lived(bytes));
+        response = response.map(|body| Body::new(Paced::new(body, pool, counted)));
+        if is_stream {
+            events::forbid_buffering(&mut response);
+        }
+        if leaves_hyper {
+            self.events.replace(Some(Events::take(&mut response, asked.version)));
         }
         Ok(response)
     }
 
-    fn memory_percent(&self) -> Option<usize> {
-        memory_percent(self.port.gateway.served.store.memory_limit())
+    fn admit_long(&self, bytes: usize) -> Result<(), Failure> {
+        let fits = self.port.pool.fits(Use::LongLived, bytes);
+        self.must_close.set(!fits);
+        if fits { Ok(()) } else { Err(self.crowded()) }
     }
-
-    fn admit_stream(&self) -> Result<(), Failure> {
-        let is_admitted = self.port.occupancy.admits_stream(|| self.memory_percent());
-        self.lacks_room.set(!is_admitted);
-        if is_admitted { Ok(()) } else { Err(self.crowded()) }
-    }
-
-    fn admit_websocket(&self) -> Result<Ticket, Failure> {
-        self.admit_stream()?;
-        let ticket = self.port.occupancy.enter_websocket(|| self.memory_percent());
-        self.lacks_room.set(ticket.is_none());
-        ticket.ok_or_else(|| self.crowded())
-    }
-
-    /// Counts a response whose body the route produces piece by piece. Without room, it is refused if its request is
-    /// safe to repeat, and otherwise gets [`CROWDED_BODY`].
-    fn admit_body(&self, response: Response, may_repeat: bool) -> Result<Response, Failure> {
-        self.socket.limit_unsent();
-        let ticket = self.port.occupancy.enter_body(|| self.memory_percent());
-        self.lacks_room.set(ticket.is_none());
-        if ticket.is_none() && may_repeat {
-            return Err(self.crowded());
-        }
-        let counted = move |frame| {
-            let _held = &ticket;
-            frame
-        };
-        Ok(response.map(|body| Body::new(body.map_frame(counted))))
-    }
-
-    /// Completes when the last response of a connection without room has had its time. Must be polled after hyper.
-    async fn overdue(&self) {
-        let is_sending = || self.lacks_room.get() && !self.is_handling.get();
-        poll_fn(|_| if is_sending() { Poll::Ready(()) } else { Poll::Pending }).await;
-        sleep(CROWDED_BODY).await;
-    }
-}
-
-/// Reads a body. `is_withheld` is true if the client sends it only on request.
-async fn read(mut body: Incoming, is_withheld: bool) -> Result<Bytes, Failure> {
-    let too_large = || {
-        let text = "the body is larger than 1 MiB: split the request into several messages";
-        Failure::new(413, text)
-    };
-    if is_withheld && body.size_hint().lower() > BODY_MAX as u64 {
-        return Err(too_large());
-    }
-    let (mut bytes, mut length) = (BytesMut::new(), 0);
-    while length <= DISCARDED_MAX
-        && let Some(frame) = body.frame().await
-    {
-        let frame = frame
-            .map_err(|error| Failure::bad_request(format!("cannot read the body: {error}")))?;
-        let data = frame.into_data().unwrap_or_default();
-        length += data.len();
-        if length <= BODY_MAX {
-            bytes.extend_from_slice(&data);
-        }
-    }
-    match length <= BODY_MAX {
-        true => Ok(bytes.freeze()),
-        false => Err(too_large()),
-    }
-}
-
-async fn refuse_http_2(mut socket: Socket) -> std::io::Result<u64> {
-    socket.write_all(HTTP_1_REQUIRED).await?;
-    // Closing with unread data would reset the connection.
-    tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
 }

@@ -1,5 +1,6 @@
 //! The port of the gateway. It has a thread of its own, so that clients cannot delay the lease of the host.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,13 +13,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, spawn_local, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::capacity::{Admitted, Occupancy};
 use super::connection::Connection;
-use super::events::Unsent;
-use super::large::LargeBodies;
 use super::socket::Socket;
 use super::{Gateway, REPLY, Routes, Served};
 use crate::methods::error::{Error, Result};
+use crate::methods::memory::calls::Estimates;
+use crate::methods::memory::{CONNECTION, Pool, Use};
 use crate::operations::inspector::Questions;
 
 /// Maximum number of connections that wait to be accepted.
@@ -27,8 +27,6 @@ const BACKLOG: u32 = 1024;
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 /// Minimum time between two warnings about a failed `accept`.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
-/// Unsent events may take the memory of the host divided by this number.
-const UNSENT_DIVISOR: usize = 8;
 /// Stack size of the thread, in bytes. It runs the routes of the program.
 pub(crate) const STACK: usize = 8 << 20;
 
@@ -82,9 +80,7 @@ impl Server {
         thread.stack_size(STACK).spawn(move || {
             let served = libproc::run_alone(async {
                 let listener = TcpListener::from_std(listener)?;
-                let occupancy = Occupancy::new(served.capacity);
-                let unsent = Unsent::new(served.store.memory_limit() / UNSENT_DIVISOR);
-                let large = Arc::new(LargeBodies::new(served.store.memory_limit()));
+                let pool = Pool::new(served.capacity);
                 let gateway = Rc::new(Gateway::new(served, routes));
                 let inspected = Rc::clone(&gateway);
                 spawn_local(Rc::clone(&gateway).sample_activity());
@@ -97,8 +93,15 @@ impl Server {
                         }
                     }
                 }));
-                let port =
-                    Listening { gateway, phase: phases, routes: running, occupancy, unsent, large };
+                let (estimates, is_overdrawn) = Default::default();
+                let port = Listening {
+                    gateway,
+                    phase: phases,
+                    routes: running,
+                    pool,
+                    estimates,
+                    is_overdrawn,
+                };
                 accept(listener, Rc::new(port)).await;
                 Ok(())
             });
@@ -135,12 +138,18 @@ pub(super) struct Listening {
     pub(super) phase: watch::Receiver<Phase>,
     /// Has a receiver for each running route that has begun before the end was announced.
     pub(super) routes: watch::Sender<()>,
-    pub(super) occupancy: Occupancy,
-    pub(super) unsent: Unsent,
-    pub(super) large: Arc<LargeBodies>,
+    pub(super) pool: Arc<Pool>,
+    pub(super) estimates: Estimates,
+    /// True if a long-lived response had no room, and could not be refused because its route may have had an effect.
+    pub(super) is_overdrawn: Cell<bool>,
 }
 
 impl Listening {
+    /// Returns true if a new connection may send any request.
+    pub(super) fn has_room(&self) -> bool {
+        self.pool.fits(Use::Route, CONNECTION)
+    }
+
     /// Completes when the port has to be closed.
     pub(super) async fn closed(&self) {
         // Fails if the server was dropped.
@@ -159,8 +168,9 @@ async fn accept(listener: TcpListener, port: Rc<Listening>) {
     let mut connections = JoinSet::new();
     let mut start = |(stream, client)| {
         while connections.try_join_next().is_some() {}
-        if let Some((admitted, ticket)) = port.occupancy.enter() {
-            let socket = Socket::new(stream, ticket);
+        let mut uses = [Use::Route, Use::Call, Use::Health].into_iter();
+        if let Some(admitted) = uses.find(|it| port.pool.fits(*it, CONNECTION)) {
+            let socket = Socket::new(stream, port.pool.clone(), admitted);
             connections
                 .spawn_local(Connection::new(port.clone(), socket, client, admitted).serve());
         }
@@ -172,10 +182,10 @@ async fn accept(listener: TcpListener, port: Rc<Listening>) {
             () = &mut closed => break,
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => {
-                    let had_room = port.occupancy.admit() == Admitted::All;
+                    let had_room = port.has_room();
                     start(accepted);
                     // Accepting is faster than answering. In a burst, most connections soon end or become streams.
-                    if had_room && port.occupancy.admit() != Admitted::All {
+                    if had_room && !port.has_room() {
                         run_ready_connections().await;
                     }
                 }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-use super::connection::BODY_MAX;
+use super::bodies::BODY_MAX;
 use crate::App;
 use crate::hosting::resident::tests::{
     Account, CONNECTIONS_MAX, Clerk, Client, Deployment, Deposit, kinds_of, run_test, send,
@@ -211,7 +211,7 @@ fn streams_and_websockets_leave_room_for_calls_and_routes() {
             line.ends_with(status).then_some(stream)
         };
         let mut streams = Vec::new();
-        while streams.len() < CONNECTIONS_MAX * 6 * 7 / 8 {
+        while streams.len() < CONNECTIONS_MAX * 7 / 8 {
             streams.extend(open(kinds[streams.len() % 2]).await);
         }
         for kind in kinds {
@@ -255,13 +255,15 @@ fn other_endless_bodies_leave_room_for_routes() {
             streams.extend(open("POST").await);
         }
         assert!(open("GET").await.is_none());
-        // The route of a POST has acted, so its response begins, and is cut off.
-        let mut rest = String::new();
-        while rest.is_empty() {
-            let Some(mut stream) = open("POST").await else { continue };
-            stream.read_to_string(&mut rest).await.unwrap();
+        // The route of a POST has acted, so its response is sent. Further ones are refused before they act.
+        while streams.len() == CONNECTIONS_MAX * 7 / 8 {
+            streams.extend(open("POST").await);
         }
-        assert!(rest.contains("chunked") && !rest.ends_with("\r\n0\r\n\r\n"), "{rest}");
+        streams.remove(0);
+        while send(&host, "GET /short", "").await.0 != 200 {}
+        assert!(open("POST").await.is_none());
+        streams.remove(0);
+        while open("POST").await.is_none() {}
         while send(&host, "GET /short", "").await.0 != 200 {}
         drop(streams);
         host.stop().await;
@@ -285,14 +287,66 @@ fn events_have_a_last_chunk_unless_they_fail() {
             ("GET /whole HTTP/1.1", "B\r\ndata: 123\n\n\r\n2\r\n:\n\r\n0\r\n\r\n"),
             ("GET /broken HTTP/1.1", "B\r\ndata: 123\n\n\r\n"),
             ("GET /whole HTTP/1.0", "data: 123\n\n:\n"),
+            ("GET /whole HTTP/1.0\r\nConnection: keep-alive", "data: 123\n\n:\n"),
             ("HEAD /whole HTTP/1.1\r\nConnection: close", ""),
         ] {
             let (mut stream, mut response) = (TcpStream::connect(host.http).await?, String::new());
             stream.write_all(format!("{line}\r\nHost: bank\r\n\r\n").as_bytes()).await?;
             stream.read_to_string(&mut response).await?;
             assert_eq!(response.split_once("\r\n\r\n").unwrap().1, expected, "{line}");
+            assert!(response.contains("x-accel-buffering: no"), "{response}");
         }
         host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn client_that_is_still_sending_gets_its_refusal() {
+    let router = axum::Router::new().route("/short", get(async || "short"));
+    let (body, long) = (" ".repeat(20 << 20), format!("POST /\nCookie: {}", "a".repeat(200_000)));
+    run_test(async {
+        let app = App::new("bank").entity::<Account>().routes(|_| router);
+        let host = Deployment::new(Protection::Secret).start_app(app).await?;
+        for (head, status) in [
+            ("POST /account/ada/Deposit", 401),
+            ("POST /account/ada/Deposit\nExpect: 100-continue", 401),
+            ("POST /short", 405),
+            (&long, 431),
+        ] {
+            assert_eq!(send(&host, head, &body).await.0, status);
+        }
+        host.stop().await;
+        Ok(())
+    });
+}
+
+#[test]
+fn stopping_host_sends_a_close_frame() {
+    let upgrade = async |request: axum::extract::Request| {
+        tokio::spawn(async {
+            let upgraded = hyper::upgrade::on(request).await.unwrap();
+            hyper_util::rt::TokioIo::new(upgraded).read_u8().await
+        });
+        hyper::StatusCode::SWITCHING_PROTOCOLS
+    };
+    let router = axum::Router::new().route("/socket", get(upgrade));
+    run_test(async {
+        for (protocol, end) in
+            [("websocket", &b"\r\n\r\n\x88\x02\x03\xe9"[..]), ("other", b"\r\n\r\n")]
+        {
+            let router = router.clone();
+            let app = App::new("bank").entity::<Account>().routes(|_| router);
+            let host = Deployment::new(Protection::None).start_app(app).await?;
+            let (mut stream, mut rest) = (TcpStream::connect(host.http).await?, Vec::new());
+            let request =
+                format!("GET /socket HTTP/1.1\r\nHost: bank\r\nUpgrade: {protocol}\r\n\r\n");
+            stream.write_all(request.as_bytes()).await?;
+            stream.read_u8().await?;
+            host.stop().await;
+            stream.read_to_end(&mut rest).await?;
+            assert!(rest.ends_with(end), "{protocol}: {rest:?}");
+        }
         Ok(())
     });
 }

@@ -1,0 +1,207 @@
+//! Reserves memory for the calls that an HTTP request causes, before they are sent.
+//!
+//! The size of a reply is unknown until it exists, possibly on another host. So a call reserves as much as the recent
+//! replies of its method have needed. Small calls reserve nothing.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use entities::__private::Method;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::{LARGE, Pool, Reservation, Use, exhausted};
+use crate::methods::failure::Result;
+
+/// Number of copies that may exist of a message until it is stored, and of a reply until it has arrived.
+const MESSAGE_COPIES: usize = 16;
+const REPLY_COPIES: usize = 4;
+/// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
+const WAIT: Duration = Duration::from_secs(20);
+/// Number of calls of a method that are sent before its first reply, and the maximum time for which the others wait.
+const FIRST_CALLS: usize = 4;
+const FIRST_REPLY: Duration = Duration::from_secs(1);
+
+tokio::task_local! {
+    static CALLER: Caller;
+}
+
+/// The recent replies of one method.
+struct Replies {
+    /// Their size in bytes. Rises at once, and falls slowly. 0: there was no reply yet.
+    bytes: AtomicUsize,
+    /// Closed by the first reply.
+    first_calls: Arc<Semaphore>,
+}
+
+/// The replies by kind and message.
+#[derive(Clone, Default)]
+pub(crate) struct Estimates(Rc<RefCell<BTreeMap<[&'static str; 2], Arc<Replies>>>>);
+
+/// The connection whose task is running.
+struct Caller {
+    pool: Arc<Pool>,
+    estimates: Estimates,
+    /// The last large reply of the current request. `None`: it has none.
+    reply: Cell<Option<Reservation>>,
+}
+
+/// Makes the calls of a connection count in `pool`.
+pub(crate) fn counted<F: Future>(
+    pool: Arc<Pool>,
+    estimates: Estimates,
+    connection: F,
+) -> impl Future<Output = F::Output> {
+    CALLER.scope(Caller { pool, estimates, reply: Cell::new(None) }, connection)
+}
+
+/// Stops counting the reply that the current request has received.
+pub(crate) fn release_reply() {
+    let _ = CALLER.try_with(|caller| caller.reply.take()); // other tasks count nothing
+}
+
+/// Returns the approximate size of a value in bytes, or 0 if its type owns no memory.
+pub(crate) fn size_of<T: serde::Serialize>(value: &T) -> usize {
+    if std::mem::needs_drop::<T>() { values::size_of(value) } else { 0 }
+}
+
+/// A call, from before it is sent until its reply has arrived.
+pub(crate) struct Expected {
+    /// `None`: the call does not count.
+    replies: Option<Arc<Replies>>,
+    message_bytes: usize,
+    is_read: bool,
+    /// `None`: the call is small.
+    reserved: Option<Reservation>,
+    /// `None`: the call is not among the first ones of its method.
+    first: Option<OwnedSemaphorePermit>,
+}
+
+impl Drop for Expected {
+    fn drop(&mut self) {
+        // A method that only fails, such as reading states that do not exist, must not stay limited.
+        if let (Some(replies), Some(_)) = (&self.replies, &self.first) {
+            replies.first_calls.add_permits(1);
+        }
+    }
+}
+
+impl Expected {
+    pub(crate) fn new(
+        kind: &'static str,
+        method: Method,
+        message_bytes: &dyn Fn() -> usize,
+    ) -> Expected {
+        let find = |caller: &Caller| {
+            let new = || {
+                Arc::new(Replies {
+                    bytes: 0.into(),
+                    first_calls: Semaphore::new(FIRST_CALLS).into(),
+                })
+            };
+            caller
+                .estimates
+                .0
+                .borrow_mut()
+                .entry([method.message, kind])
+                .or_insert_with(new)
+                .clone()
+        };
+        // A promise may be open for days.
+        let replies = CALLER.try_with(find).ok().filter(|_| method.promised.is_none());
+        let message_bytes = if replies.is_some() { message_bytes() } else { 0 };
+        Expected { replies, message_bytes, is_read: method.is_read, reserved: None, first: None }
+    }
+
+    /// Waits until the call may be sent.
+    pub(crate) async fn admit(&mut self) -> Result {
+        if let Some(replies) = &self.replies
+            && (self.message_bytes >= LARGE || !(1..LARGE).contains(&replies.bytes.load(Relaxed)))
+        {
+            self.first = Box::pin(replies.await_first()).await;
+            self.reserved = Box::pin(replies.reserve(self.message_bytes)).await?;
+        }
+        Ok(())
+    }
+
+    /// Records the size of the reply. Fails if it is unexpectedly large, has no room, and the call had no effect.
+    pub(crate) fn arrived(self, bytes: &dyn Fn() -> usize) -> Result {
+        let Some(replies) = &self.replies else { return Ok(()) };
+        let (bytes, before) = (bytes().max(1), replies.bytes.load(Relaxed));
+        replies.bytes.store(bytes.max(before - before / 8), Relaxed);
+        if before == 0 {
+            replies.first_calls.close();
+        }
+        if bytes < LARGE {
+            return Ok(());
+        }
+        let is_expected = self.reserved.as_ref().is_some_and(|it| it.bytes >= bytes);
+        let count = |Caller { pool, reply, .. }: &Caller| {
+            if self.is_read && !is_expected && !pool.fits(Use::Output, bytes) {
+                return Err(exhausted());
+            }
+            reply.set(Some(pool.count(Use::Output, bytes)));
+            Ok(())
+        };
+        CALLER.try_with(count).unwrap_or(Ok(()))
+    }
+}
+
+impl Replies {
+    async fn await_first(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = timeout(FIRST_REPLY, self.first_calls.clone().acquire_owned()).await;
+        // The first calls may wait for later ones.
+        permit.inspect_err(|_| self.first_calls.close()).ok()?.ok()
+    }
+
+    /// Returns `None` if the call has turned out to be small.
+    async fn reserve(&self, message_bytes: usize) -> Result<Option<Reservation>> {
+        let is_large = message_bytes.max(self.bytes.load(Relaxed)) >= LARGE;
+        let Some(pool) = CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| is_large) else {
+            return Ok(None);
+        };
+        release_reply(); // otherwise routes with several calls could wait for each other
+        let bytes = || message_bytes * MESSAGE_COPIES + self.bytes.load(Relaxed) * REPLY_COPIES;
+        timeout(WAIT, pool.reserve(Use::Handling, bytes)).await.map(Some).map_err(|_| exhausted())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::methods::memory::Capacity;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_large_calls_wait_for_each_other() {
+        // This process exceeds the memory, so only the reserve of 128 KiB is available.
+        let capacity = Capacity { memory: 1 << 20, sockets: 1, excess: 0 };
+        for (message, reply, ms, expected) in [
+            (100, 100, 10, (1000 - FIRST_CALLS, 1000)),
+            (100, 100, 5000, (1000, 1000)),
+            (100, 8 << 20, 10, (FIRST_CALLS, 1000)),
+            (1 << 20, 100, 10, (1, 1000)),
+            (1 << 20, 100, 15_000, (1, 2)),
+        ] {
+            let (running, peak) = (Cell::new(0), Cell::new(0));
+            let call = async |_| {
+                let mut call = Expected::new("a", Method::new("b", "B"), &|| message);
+                call.admit().await?;
+                running.update(|count| count + 1);
+                peak.update(|peak| peak.max(running.get()));
+                sleep(Duration::from_millis(ms)).await;
+                running.update(|count| count - 1);
+                call.arrived(&|| reply).map(|()| release_reply())
+            };
+            let calls = join_all((0..1000).map(call));
+            let results = counted(Pool::new(capacity), Estimates::default(), calls).await;
+            assert_eq!((peak.get(), results.iter().flatten().count()), expected);
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads the body of a request once there is memory for it, or discards it so that the client gets its refusal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::REPLY;
+use super::socket::Socket;
+use crate::methods::failure::{Failure, Result};
+use crate::methods::memory::{LARGE, Pool, Reservation, Use, exhausted};
+
+/// Maximum size of the body of a call, in bytes.
+pub(super) const BODY_MAX: usize = 1 << 20;
+/// Maximum size of a body that axum collects by default, in bytes. Routes usually stream larger ones.
+const COLLECTED_MAX: u64 = 2 << 20;
+/// Maximum time for receiving a body.
+pub(super) const BODY: Duration = Duration::from_secs(30);
+/// Maximum time for which a refusal waits for the body, so that the connection can stay open.
+const DISCARDING: Duration = Duration::from_secs(1);
+/// Pause after which a refused client is no longer expected to send.
+const DRAINED: Duration = Duration::from_secs(5);
+
+/// Waits for memory, for a limited time.
+pub(super) async fn reserve(pool: &Arc<Pool>, purpose: Use, bytes: usize) -> Result<Reservation> {
+    Box::pin(timeout(REPLY, pool.reserve(purpose, || bytes))).await.map_err(|_| exhausted())
+}
+
+/// Waits until there is memory for a body that a route may collect. `None`: it needs no reservation.
+pub(super) async fn admit(body: &Incoming, pool: &Arc<Pool>) -> Result<Option<Reservation>> {
+    match body.size_hint().exact().filter(|it| (LARGE as u64..=COLLECTED_MAX).contains(it)) {
+        Some(bytes) => reserve(pool, Use::Request, bytes as usize).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Reads the body of a call. A large one comes with its reservation.
+pub(super) async fn read(
+    body: &mut Incoming,
+    pool: &Arc<Pool>,
+) -> Result<(Bytes, Option<Reservation>)> {
+    let declared = body.size_hint().exact().map(|it| it.try_into().unwrap_or(usize::MAX));
+    let (mut bytes, mut reserved, mut until) = (BytesMut::new(), None, Instant::now() + BODY);
+    loop {
+        let length = declared.unwrap_or(bytes.len());
+        if length > BODY_MAX {
+            let text = "the body is larger than 1 MiB: split the request into several messages";
+            return Err(Failure::new(413, text));
+        }
+        if length >= LARGE && reserved.is_none() {
+            reserved = Some(reserve(pool, Use::Request, declared.unwrap_or(BODY_MAX)).await?);
+            bytes.reserve(length);
+            until = Instant::now() + BODY;
+        }
+        let frame = timeout_at(until, body.frame()).await.map_err(|_| {
+            Failure::new(
+                408,
+                format!("the body did not arrive within {BODY:?}: send the request again"),
+            )
+        })?;
+        let Some(frame) = frame else { return Ok((bytes.freeze(), reserved)) };
+        let frame = frame
+            .map_err(|error| Failure::bad_request(format!("cannot read the body: {error}")))?;
+        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+    }
+}
+
+/// Discards the rest of a body. Returns false if it does not end soon.
+pub(super) async fn discard(body: &mut Incoming) -> bool {
+    timeout(DISCARDING, async { while let Some(Ok(_)) = body.frame().await {} }).await.is_ok()
+}
+
+/// Ends the output, and discards the input until it ends or pauses. Closing a socket with unread data would reset the
+/// connection, and a client that is still sending would lose its response.
+pub(super) async fn drain(mut socket: Socket) {
+    let _ = socket.shutdown().await; // hyper may have done it
+    let mut buffer = vec![0; LARGE];
+    while let Ok(Ok(1..)) = timeout(DRAINED, socket.read(&mut buffer)).await {}
+}

@@ -1,0 +1,245 @@
+//! A host with little memory, and clients of all kinds that together ask for several times as much.
+#![cfg(target_os = "linux")]
+
+use std::convert::Infallible;
+use std::process::Command;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
+use axum::routing::{get, post};
+use durable::entities::Store;
+use durable::libproc::{self, Node};
+use durable::prelude::*;
+use durable::{LastEventId, Promise};
+use futures_util::future::join_all;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use serde::{Deserialize, Serialize};
+use test_rig::{Program, assert_contains};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
+
+/// Variable that is set in the process of the host.
+const IS_HOST: &str = "MEMORY_HOST";
+/// Precedes the address that the host prints.
+const READY: &str = "ready at ";
+const MEMORY: usize = 128 << 20;
+const FILE: usize = 4 << 20;
+const TEXT: usize = 500_000;
+/// Ends each complete response.
+const END: u8 = b'~';
+
+fn text(bytes: usize) -> String {
+    let mut text = "x".repeat(bytes + 1);
+    text.replace_range(bytes.., "~");
+    text
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Shelf {
+    received: usize,
+}
+
+#[entity(publishes = String)]
+impl Shelf {
+    pub fn file(&self) -> String {
+        text(FILE)
+    }
+
+    pub fn page(&self) -> String {
+        text(TEXT)
+    }
+
+    pub fn put(&mut self, cx: &Cx<Self>, data: String) -> String {
+        self.received += data.len();
+        cx.publish(format!("received {}", self.received));
+        text(0)
+    }
+
+    pub fn wait(&self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
+        Ok(cx.promise(Duration::from_secs(1), Failure::conflict(text(0))))
+    }
+
+    #[subscription]
+    pub fn follow(&self, bytes: usize) -> String {
+        text(bytes)
+    }
+
+    #[subscription]
+    pub fn echo(&self, last_event_id: String) -> String {
+        last_event_id
+    }
+}
+
+fn routes() -> Router<Client> {
+    let download = async |State(client): State<Client>, Path(key): Path<String>| {
+        client.get::<Shelf>(key).file().await
+    };
+    let upload = async |State(client): State<Client>, Path(key): Path<String>, data: String| {
+        client.get::<Shelf>(key).put(data).await
+    };
+    let follow = async |State(client): State<Client>, LastEventId(after)| {
+        client.get::<Shelf>("a").follow(0).after(after).await
+    };
+    let events = async || {
+        let events =
+            (0..4).map(|n| Ok::<_, Infallible>(if n < 3 { "x".repeat(TEXT) } else { text(0) }));
+        (
+            [("content-type", "text/event-stream")],
+            Body::from_stream(futures_util::stream::iter(events)),
+        )
+    };
+    let socket = async |request: Request| {
+        tokio::spawn(async {
+            let mut socket =
+                hyper_util::rt::TokioIo::new(hyper::upgrade::on(request).await.unwrap());
+            let buffer = text(128 << 10); // as large as that of a WebSocket of axum
+            socket.write_all(buffer.as_bytes()).await?;
+            socket.read_u8().await
+        });
+        StatusCode::SWITCHING_PROTOCOLS
+    };
+    Router::new()
+        .route("/files/{key}", get(download).post(upload))
+        .route("/render", post(async || text(FILE)))
+        .route("/follow", get(follow))
+        .route("/events", get(events).post(events))
+        .route("/socket", get(socket))
+}
+
+/// The `main` of the host. Does nothing in a run of the tests.
+#[test]
+fn host() {
+    if std::env::var_os(IS_HOST).is_none() {
+        return;
+    }
+    let served = libproc::run_main(async {
+        let node =
+            Node::builder().workers(2).substitute_workers().seeds([]).bind("127.0.0.1:0").await?;
+        let store = Store::exclusive(&node, state::MemoryStorage::default()).await.unwrap();
+        let app = App::new("library").entity::<Shelf>().routes(|it| routes().with_state::<()>(it));
+        app.serve_store(node, store.memory(MEMORY as u64), |it| println!("{READY}{it}")).await
+    });
+    served.unwrap();
+}
+
+struct Host {
+    program: Program,
+    address: std::net::SocketAddr,
+}
+
+impl Host {
+    fn start() -> Host {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["--exact", "memory::host", "--nocapture"]).env(IS_HOST, "1");
+        let program = Program::start(command);
+        let line = program.line(|line| line.contains(READY));
+        Host { program, address: line.split_once(READY).unwrap().1.parse().unwrap() }
+    }
+
+    /// Returns the most memory that the host has had, in bytes, without its executable.
+    fn peak(&self) -> usize {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.program.pid())).unwrap();
+        let [peak, files] = ["VmHWM:", "RssFile:"].map(|label| {
+            let kib = status.split_once(label).unwrap().1.split_whitespace().next();
+            kib.unwrap().parse::<usize>().unwrap() << 10
+        });
+        peak - files
+    }
+
+    /// Sends a request, again after each 503. Returns the connection after the status.
+    async fn send(&self, head: &str, body: &str) -> BufReader<TcpStream> {
+        let head = format!("{head}\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
+        loop {
+            // As on a network, the kernel takes only a part of a request or a response.
+            let socket = TcpSocket::new_v4().unwrap();
+            socket
+                .set_send_buffer_size(128 << 10)
+                .and(socket.set_recv_buffer_size(128 << 10))
+                .unwrap();
+            let (mut stream, mut line) = (socket.connect(self.address).await.unwrap(), [0; 12]);
+            stream.write_all(head.as_bytes()).await.expect(&head);
+            stream.write_all(body.as_bytes()).await.expect(&head);
+            stream.read_exact(&mut line).await.expect(&head);
+            if !line.ends_with(b"503") {
+                return BufReader::with_capacity(64 << 10, stream);
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn mixed_clients_get_whole_responses_within_the_memory() {
+    let (large, small) = (format!(r#"{{"data":"{}"}}"#, text(TEXT)), r#"{"data":""}"#);
+    // The number of clients, their request, and the minimum size of its response.
+    let kinds = [
+        (40, "GET /files/KEY HTTP/1.1", "", FILE),
+        (20, "POST /render HTTP/1.1", "", FILE),
+        (200, "POST /files/KEY HTTP/1.1", &*large, 0),
+        (100, "POST /shelf/KEY/put HTTP/1.1", &*large, 0),
+        (100, "POST /shelf/KEY/put HTTP/1.1", small, 0),
+        (30, "POST /shelf/KEY/page HTTP/1.1", "", TEXT),
+        (30, "POST /shelf/KEY/wait HTTP/1.1", "", 0),
+        (30, "GET /shelf/KEY/follow?bytes=100000 HTTP/1.0", "", 100_000),
+        (30, "GET /events HTTP/1.1", "", 3 * TEXT),
+        (30, "POST /events HTTP/1.1", small, 3 * TEXT),
+        (30, "GET /socket HTTP/1.1\r\nUpgrade: websocket", "", 128 << 10),
+    ];
+    for seed in libproc::sim::seeds(1) {
+        let (host, mut random) = (&Host::start(), StdRng::seed_from_u64(seed));
+        let clients = kinds.iter().flat_map(|kind| std::iter::repeat_n(*kind, kind.0));
+        let clients = clients.map(|(_, head, body, bytes)| {
+            let head = head.replace("KEY", &random.random_range(0..50).to_string());
+            let (delay, reads) = (random.random_range(0..200), random.random_bool(0.75));
+            async move {
+                sleep(Duration::from_millis(delay)).await;
+                let (mut stream, mut response) = (host.send(&head, body).await, Vec::new());
+                if reads {
+                    stream.read_until(END, &mut response).await.expect(&head);
+                    let is_whole = response.len() > bytes && response.ends_with(&[END]);
+                    assert!(is_whole, "seed {seed}: {head} gets {} bytes", response.len());
+                }
+                stream // stays open until all are served
+            }
+        });
+        let served = timeout(Duration::from_secs(100), join_all(clients)).await;
+        assert!(served.is_ok(), "seed {seed}: not all clients were served");
+        println!("seed {seed}: the host has used {} MB", host.peak() >> 20);
+        assert!(host.peak() < MEMORY);
+    }
+}
+
+#[tokio::test]
+async fn position_in_the_query_counts_unless_a_header_has_one() {
+    let host = Host::start();
+    let send = async |head: &str, body| {
+        let mut response = Vec::new();
+        let end = if head.contains("wrong HTTP") { b'}' } else { END };
+        host.send(head, body).await.read_until(end, &mut response).await.unwrap();
+        String::from_utf8(response).unwrap()
+    };
+    let mut ids = Vec::new();
+    for _ in 0..3 {
+        send("POST /shelf/a/put HTTP/1.1", r#"{"data":"a"}"#).await;
+        let snapshot = send("GET /follow HTTP/1.1", "").await;
+        ids.extend(snapshot.lines().find_map(|line| line.strip_prefix("id: ")).map(str::to_owned));
+    }
+    for path in ["/follow?", "/shelf/a/follow?bytes=0&"] {
+        let head = format!("GET {path}last_event_id={} HTTP/1.1", ids[0]);
+        assert_eq!(send(&head, "").await.matches("received").count(), 2);
+        let head = format!("{head}\r\nLast-Event-ID: {}", ids[1]);
+        assert_eq!(send(&head, "").await.matches("received").count(), 1);
+        let head = format!("GET {path}last_event_id=wrong HTTP/1.1");
+        assert_contains!(send(&head, "").await, "Bad Request", "last_event_id has an");
+    }
+    assert_contains!(
+        send("GET /shelf/a/echo?last_event_id=own~ HTTP/1.1", "").await,
+        r#""value":"own~"#
+    );
+}
