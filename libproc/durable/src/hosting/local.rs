@@ -127,8 +127,9 @@ pub(super) async fn serve(app: App, options: &HostOptions) -> Result {
     };
     let ready = format!("{name} serves {url}, with its data in {opened}\nits page is {url}{PAGE}");
     let names = OwnNames { port: port.address()?.port(), allowed: options.host_names.clone() };
+    let host = host.reached_as(names).exposed(options.exposure.clone());
     tokio::select! {
-        served = host.reached_as(names).serve(workers, port, stop, || println!("{ready}")) => served,
+        served = host.serve(workers, port, stop, || println!("{ready}")) => served,
         Some(()) = second_interrupt() => {
             Err(Error::new("interrupted again: unfinished work continues at the next start"))
         }

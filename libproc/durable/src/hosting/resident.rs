@@ -33,7 +33,7 @@ use crate::operations::place::{Place, Purpose};
 use crate::operations::tokens::Tokens;
 use crate::operations::witness::{Hosted, Witness, hosted, witness_id};
 use crate::serving::entity_kinds::EntityKinds;
-use crate::serving::gateway::{OwnNames, Port, Routes, Served, Server};
+use crate::serving::gateway::{Exposure, OwnNames, Port, Routes, Served, Server};
 use crate::serving::task_endpoint::Endpoint;
 
 /// Interval at which a starting host reports that it waits for the store.
@@ -60,7 +60,7 @@ pub(super) async fn serve_worker(app: App, task: WorkerTask) -> Result {
 
 /// Runs a deployed host until it receives SIGTERM.
 pub(super) async fn serve_deployed(app: App, host: DeployedHost) -> Result {
-    let DeployedHost { instance, cpus, http_port, memory, version, process } = host;
+    let DeployedHost { instance, cpus, http_port, exposure, memory, version, process } = host;
     check_program(&app.name, &instance.settings, &app.kinds)?;
     let port = Port::bind(SocketAddr::new(instance.http_ip(), http_port))?;
     let opened = instance.settings.place().open(&app.name, Purpose::Serve).await?;
@@ -85,7 +85,7 @@ pub(super) async fn serve_deployed(app: App, host: DeployedHost) -> Result {
     }
     let host =
         Resident::new(app, node, store.memory(memory), Tokens::derived(instance.access), check);
-    let host = host.deployed(database).with_launcher(instance.settings.tasks);
+    let host = host.deployed(database).exposed(exposure).with_launcher(instance.settings.tasks);
     host.serve(workers, port, libproc::stop_signal(), || {}).await
 }
 
@@ -200,6 +200,11 @@ impl Resident {
         self
     }
 
+    pub(crate) fn exposed(mut self, exposure: Exposure) -> Resident {
+        self.served.exposure = exposure;
+        self
+    }
+
     /// Hosts the entities until `stop` completes. The node has `workers` threads besides its reserved one. Calls
     /// `ready` when the port is open.
     pub(crate) async fn serve(
@@ -224,10 +229,14 @@ impl Resident {
         };
         self.served.database = self.database.clone();
         let (served, routes) = (self.served.clone(), self.routes.take());
+        let is_open = routes.is_some() && !served.tokens.is_required();
         let server =
             started.map(|started| started.and_then(|()| Server::start(port, served, routes)));
         let (mut linger, mut outcome, mut tasks) = (Duration::ZERO, Ok(()), None);
         if let Some(Ok(server)) = &server {
+            if is_open {
+                eprintln!("{}", self.served.exposure.notice(self.served.is_deployed));
+            }
             ready();
             start::spawn(&self.starts, &self.served.client);
             workers::request(&self.served.client);

@@ -1,6 +1,7 @@
 //! Decides from its arguments and variables what a process does. Pure.
 
 mod deployed;
+mod exposure;
 mod notices;
 mod options;
 #[cfg(test)]

@@ -5,6 +5,8 @@
 //! its arguments in the header [`ARGUMENTS`], and the value of each update is a text. Both are hexadecimal.
 //! Its refusal has the type [`FAILURE_TYPE`], and like its last event contains the whole [`Failure`].
 
+use std::time::SystemTime;
+
 use libproc::Wire;
 
 use crate::methods::failure::{Failure, Result};
@@ -12,12 +14,23 @@ use crate::methods::failure::{Failure, Result};
 pub(crate) const MEDIA_TYPE: &str = "application/x-tepui-value";
 pub(crate) const FAILURE_TYPE: &str = "application/x-tepui-failure+json";
 pub(crate) const ARGUMENTS: &str = "tepui-arguments";
+/// Header that repeats the percent-encoded key of the path, which a proxy may decode or normalize.
+pub(crate) const KEY: &str = "tepui-key";
+/// Headers with which a client limits its wait for a promise, and with which a host ends that wait.
+pub(crate) const PREFER: &str = "prefer";
+pub(crate) const PREFERENCE_APPLIED: &str = "preference-applied";
 
 /// How the values of a request and of its response are written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     Json,
     Encoded,
+}
+
+/// Returns a new id for the query `request=ID`.
+pub(crate) fn new_request_id(now: SystemTime) -> String {
+    let now_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
+    format!("{now_ms}-{:016x}", libproc::env::random())
 }
 
 /// Encodes the reply to a message.

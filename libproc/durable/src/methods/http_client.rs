@@ -22,7 +22,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::methods::Methods;
 use crate::methods::call::{Delivery, Target, Via};
-use crate::methods::encoded::{FAILURE_TYPE, MEDIA_TYPE};
+use crate::methods::encoded::{
+    FAILURE_TYPE, KEY, MEDIA_TYPE, PREFER, PREFERENCE_APPLIED, new_request_id,
+};
 use crate::methods::failure::{Failure, Result};
 use crate::methods::subscription::undecodable;
 
@@ -30,11 +32,14 @@ use crate::methods::subscription::undecodable;
 const REPEATING: Duration = Duration::from_secs(60);
 /// Maximum time for one attempt, unless it waits for a promise. A host answers within 31 seconds.
 const ATTEMPT: Duration = Duration::from_secs(35);
+/// Limits the wait for a promise in one attempt, so that proxies do not time out. Hosts up to 0.1.7 ignore it.
+const WAIT: &str = "wait=25";
 /// Duration from which an attempt that has waited for a promise counts as contact with its host.
 const CONTACT: Duration = Duration::from_secs(15);
 /// Maximum pause before the first repeat, and before later ones. Each pause is a random part of it.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+const CHECK_URL: &str = "check the URL";
 
 /// Sends a request whose URI is only a path. Fails with status 503 if it was certainly not sent, and otherwise 504.
 pub(crate) type Transport =
@@ -74,16 +79,25 @@ impl HttpClient {
         A::__client(Target { via: Via::Http(self.clone()), key: key.as_ref().into() })
     }
 
-    fn request(&self, (kind, key): (&str, &str), method: Method, query: &str) -> Builder {
-        let path = [kind, key, method.name]
-            .map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string())
-            .join("/");
-        let request = Request::builder()
-            .uri(format!("/{path}{}{query}", if query.is_empty() { "" } else { "?" }));
-        match &self.token {
-            Some(token) => request.header(header::AUTHORIZATION, format!("Bearer {token}")),
-            None => request,
+    fn request(&self, (kind, key): (&str, &str), method: Method, query: &str) -> Result<Builder> {
+        // Such a request may never reach a host that could refuse it.
+        if key.split('/').any(|segment| segment == "..") {
+            return Err(Failure::bad_request(format!(
+                "the key {key:?} cannot be sent over HTTP, because a proxy may resolve its `..` to another path: use \
+                 a key without this segment"
+            )));
         }
+        let may_change = key.contains('/') || key == ".";
+        let [kind, key, name] =
+            [kind, key, method.name].map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC));
+        let mut request = Request::builder().uri(format!("/{kind}/{key}/{name}{query}"));
+        if may_change {
+            request = request.header(KEY, key.to_string());
+        }
+        if let Some(token) = &self.token {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        }
+        Ok(request)
     }
 
     async fn send(&self, request: Builder, body: Bytes) -> Result<Response> {
@@ -117,11 +131,9 @@ impl HttpClient {
         body: Bytes,
         delivery: Delivery,
     ) -> Result<Bytes> {
-        let now_ms =
-            (self.now)().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
         let query = match delivery {
             Delivery::Once if !method.is_read => {
-                format!("request={now_ms}-{:x}", libproc::env::random())
+                format!("?request={}", new_request_id((self.now)()))
             }
             _ => String::new(),
         };
@@ -129,10 +141,13 @@ impl HttpClient {
             (Pauses::default(), method.promised.map_or(ATTEMPT, |_| Duration::MAX));
         let (mut until, mut may_have_run) = (None, false);
         loop {
-            let mut request = self.request(entity, method, &query).method("POST");
+            let mut request = self.request(entity, method, &query)?.method("POST");
             request = request.header(header::CONTENT_TYPE, MEDIA_TYPE);
             if let Delivery::Keyed(key) = &delivery {
                 request = request.header("idempotency-key", format!("\"{key}\""));
+            }
+            if method.promised.is_some() {
+                request = request.header(PREFER, WAIT);
             }
             let began = Instant::now();
             let answered =
@@ -146,7 +161,12 @@ impl HttpClient {
                 {
                     failure
                 }
-                outcome => return outcome,
+                Err(failure) => return Err(failure),
+                Ok(Some(reply)) => return Ok(reply),
+                Ok(None) => {
+                    (pauses, until, may_have_run) = (Pauses::default(), None, true);
+                    continue;
+                }
             };
             may_have_run |= failure.status() != 503;
             if method.promised.is_some() && failure.status() != 503 && began.elapsed() >= CONTACT {
@@ -181,14 +201,15 @@ async fn collect(body: Body) -> Result<Bytes> {
     Ok(collected?.to_bytes())
 }
 
-/// Returns the failure in a response that has no reply.
-async fn failure_of(response: Response) -> Failure {
+/// Returns the failure in a response that has no reply. `advice` is added if it does not come from a host.
+async fn failure_of(response: Response, advice: &str) -> Failure {
+    let is_returned = has_type(&response, FAILURE_TYPE);
     let (head, body) = response.into_parts();
     let body = match collect(body).await {
         Ok(body) => body,
         Err(failure) => return failure,
     };
-    if head.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == FAILURE_TYPE) {
+    if is_returned {
         return whole_failure(&body).returned();
     }
     let status = head.status.as_u16();
@@ -197,7 +218,7 @@ async fn failure_of(response: Response) -> Failure {
         (_, is_failure) => Failure::new(
             if is_failure { status } else { 500 },
             format!(
-                "a server that is not a program with entities has answered with status {status}: check the URL"
+                "a server that is not a program with entities has answered with status {status}: {advice}"
             ),
         ),
     }
@@ -207,11 +228,21 @@ fn whole_failure(json: &[u8]) -> Failure {
     serde_json::from_slice(json).unwrap_or_else(|error| undecodable(&error))
 }
 
-async fn reply_in(response: Response) -> Result<Bytes> {
-    match response.headers().get(header::CONTENT_TYPE).is_some_and(|it| it == MEDIA_TYPE) {
-        true => collect(response.into_body()).await,
-        false => Err(failure_of(response).await),
+/// Returns true if a response has this media type. A proxy may have added a charset.
+fn has_type(response: &Response, media_type: &str) -> bool {
+    let value = response.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    value.and_then(|it| it.split(';').next()) == Some(media_type)
+}
+
+/// Returns the encoded reply. `None`: the promise is still open, and the call must be repeated.
+async fn reply_in(response: Response) -> Result<Option<Bytes>> {
+    let is_pending =
+        response.status() == 202 && response.headers().contains_key(PREFERENCE_APPLIED);
+    if !is_pending && !has_type(&response, MEDIA_TYPE) {
+        return Err(failure_of(response, CHECK_URL).await);
     }
+    let body = collect(response.into_body()).await?;
+    Ok((!is_pending).then_some(body))
 }
 
 /// Growing, random pauses between the attempts of a request.
@@ -228,23 +259,44 @@ impl Pauses {
 #[cfg(all(test, feature = "test"))]
 #[allow(unreachable_pub, reason = "only public methods are served")]
 mod tests {
+    use axum_core::response::IntoResponse as _;
     use parking_lot::Mutex;
     use rand::rngs::StdRng;
     use rand::{Rng as _, SeedableRng as _};
 
     use super::*;
+    use crate::Promise;
     use crate::prelude::*;
 
     #[derive(Default, serde::Serialize, Deserialize)]
     struct Counter {
         total: u32,
+        waiters: Vec<Promise<u32>>,
     }
 
-    #[entity]
+    #[entity(publishes = u32)]
     impl Counter {
         pub fn add(&mut self) -> u32 {
             self.total += 1;
             self.total
+        }
+
+        pub fn wait(&mut self, cx: &Cx<Self>) -> Result<Promise<u32>, Failure> {
+            let waiter = cx.promise(Duration::from_secs(3600), Failure::conflict("too late"));
+            self.waiters.push(waiter);
+            Ok(waiter)
+        }
+
+        /// Resolves all promises with their number.
+        pub fn release(&self, cx: &Cx<Self>) {
+            for waiter in &self.waiters {
+                cx.resolve(*waiter, Ok(self.waiters.len() as u32));
+            }
+        }
+
+        #[subscription]
+        pub fn follow(&self, text: String) -> String {
+            text
         }
     }
 
@@ -260,6 +312,81 @@ mod tests {
             })
         });
         HttpClient { transport, ..client }
+    }
+
+    #[test]
+    fn promise_outlasts_the_timeout_of_a_proxy() {
+        App::new("count").entity::<Counter>().test(async |app| {
+            let inner = app.http().transport;
+            let transport: Transport = Arc::new(move |request| {
+                let sent = timeout(Duration::from_secs(30), inner(request));
+                Box::pin(async { sent.await.expect("the host answers in time") })
+            });
+            let counter = HttpClient { transport, ..app.http() }.get::<Counter>("a");
+            let waiting = tokio::spawn(counter.wait().into_future());
+            sleep(Duration::from_secs(300)).await; // longer than an unused id is valid
+            counter.release().await?;
+            assert_eq!(waiting.await.unwrap()?, 1);
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn only_a_client_that_asks_is_told_to_repeat_and_gets_an_id() {
+        App::new("count").entity::<Counter>().test(async |app| {
+            let http = app.http();
+            let post = |query: &str| Request::post(format!("/counter/a/wait{query}"));
+            let pending = http.send(post("").header(PREFER, "wait=10"), Bytes::new()).await?;
+            assert_eq!(pending.status(), 202);
+            let body: serde_json::Value =
+                serde_json::from_slice(&collect(pending.into_body()).await?).unwrap();
+            let query = format!("?request={}", body["request"].as_str().unwrap());
+            let repeat = || http.send(post(&query), Bytes::new());
+            assert!(timeout(Duration::from_secs(300), repeat()).await.is_err());
+            // The promise ends between two attempts.
+            app.get::<Counter>("a").release().await?;
+            sleep(REPEATING).await;
+            assert_eq!(collect(repeat().await?.into_body()).await?, "1\n");
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn key_reaches_its_own_entity_or_none_if_a_proxy_normalizes_the_path() {
+        App::new("count").entity::<Counter>().test(async |app| {
+            let inner = app.http().transport;
+            let transport: Transport = Arc::new(move |mut request| {
+                let decoded = request.uri().to_string().replace("%2F", "/").replace("%2E", ".");
+                *request.uri_mut() =
+                    decoded.replace("//", "/").replace("/./", "/").parse().unwrap();
+                inner(request)
+            });
+            let proxied = HttpClient { transport, ..app.http() };
+            for key in ["/b", "b/", "./b", ".", "team//b", "a/../b", ".."] {
+                let failure = proxied.get::<Counter>(key).add().await.unwrap_err();
+                assert!(failure.message().contains("proxy"), "{key}: {failure}");
+                assert_eq!(app.http().get::<Counter>(key).add().await.is_ok(), !key.contains(".."));
+            }
+            for key in ["b", "team/b", "a..b"] {
+                assert_eq!(proxied.get::<Counter>(key).add().await?, 1);
+                assert_eq!(app.get::<Counter>(key).add().await?, 2);
+            }
+            Ok(())
+        });
+    }
+
+    #[tokio::test]
+    async fn subscription_fails_if_another_server_answers() {
+        for (status, bytes, advice) in
+            [(200, 5000, CHECK_URL), (400, 1, CHECK_URL), (400, 5000, "header of")]
+        {
+            let status = hyper::StatusCode::from_u16(status).unwrap();
+            let page: Transport =
+                Arc::new(move |_| Box::pin(async move { Ok((status, "Sign in").into_response()) }));
+            let counter = HttpClient::with(page, SystemTime::now).get::<Counter>("a");
+            let failure = counter.follow("x".repeat(bytes)).await.unwrap_err();
+            assert!(failure.message().contains(advice), "{failure}");
+        }
     }
 
     #[test]

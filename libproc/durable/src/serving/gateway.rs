@@ -14,11 +14,14 @@ mod calls;
 mod capacity;
 mod connection;
 mod events;
+mod exposure;
 mod headers;
 mod health;
 #[cfg(feature = "test")]
 pub(crate) mod in_memory;
 mod page;
+mod path;
+mod promises;
 mod query;
 mod server;
 mod socket;
@@ -38,17 +41,16 @@ use bytes::Bytes;
 use entities::{Position, RequestId, Store};
 use futures_util::future::{LocalBoxFuture, poll_fn};
 use hyper::body::Incoming;
+use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Request, header};
 use libproc::Node;
 use libproc::metrics::TextFormat;
-use percent_encoding::percent_decode_str;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
-use crate::methods::call::abandoned;
 use crate::methods::client::Client;
 use crate::methods::encoded::{ARGUMENTS, Format, MEDIA_TYPE};
 use crate::methods::failure::{Failure, json_response};
@@ -64,9 +66,12 @@ use crate::serving::entity_kinds::EntityKinds;
 use crate::serving::local_tasks::LocalTasks;
 use crate::serving::task_endpoint::Endpoint;
 use calls::{Public, Sender, Subscriber, Way};
+use path::decode;
+use promises::Waited;
 
 pub(crate) use calls::Calls;
 pub(crate) use capacity::Capacity;
+pub(crate) use exposure::{Exposure, ORIGIN_VARIABLE, PROXY_VARIABLE};
 pub(crate) use headers::OwnNames;
 pub(crate) use page::PAGE;
 pub(crate) use server::{Port, STACK, Server};
@@ -113,6 +118,7 @@ pub(crate) struct Served {
     pub(crate) capacity: Capacity,
     /// `None`: requests may name any host.
     pub(crate) names: Option<OwnNames>,
+    pub(crate) exposure: Exposure,
     /// True if the master serves the page of the program.
     pub(crate) is_deployed: bool,
     /// Changes only if the store is a database.
@@ -134,6 +140,7 @@ impl Served {
             capacity: Capacity::of_process(client.store().memory_limit()),
             store: client.store().clone(),
             names: None,
+            exposure: Exposure::default(),
             database: None,
             name,
             tokens,
@@ -182,6 +189,8 @@ enum Route<'a> {
         key: String,
         request: Option<RequestId>,
         is_promise: bool,
+        /// Time after which the client of an open promise is told to repeat. `None`: never.
+        wait: Option<Duration>,
         format: Format,
     },
     /// A subscription with its key, its arguments and its position.
@@ -207,46 +216,68 @@ impl Gateway {
         }
     }
 
+    /// Returns the kind of entities to which a path belongs.
+    fn kind_in(&self, path: &str) -> Option<String> {
+        let (first, _) = path.strip_prefix('/')?.split_once('/')?;
+        decode(first).ok().filter(|kind| self.kinds.contains_key(kind.as_str()))
+    }
+
+    /// Returns the routes of the program if a request belongs to them.
+    fn routes_for(&self, method: &Method, path: &str, headers: &HeaderMap) -> Option<&Routes> {
+        let routes = self.routes.as_ref()?;
+        let is_built_in = match path {
+            HEALTH => is_reading(method),
+            METRICS => true,
+            // Commands of `tepui` ask for the list of kinds.
+            "/" => self.served.tokens.is_shown(headers),
+            _ => self.is_for_page(path, is_reading(method)) || self.kind_in(path).is_some(),
+        };
+        (!is_built_in).then_some(routes)
+    }
+
+    /// Returns the CORS headers for each response to a request. The routes of the program set their own.
+    fn cors_headers<B>(&self, request: &Request<B>) -> Vec<(HeaderName, HeaderValue)> {
+        let (exposure, headers) = (&self.served.exposure, request.headers());
+        if exposure.origins.is_empty()
+            || self.routes_for(request.method(), request.uri().path(), headers).is_some()
+        {
+            return Vec::new();
+        }
+        exposure.cors_headers(headers)
+    }
+
     /// Checks everything but the body.
     fn route(&self, head: &Parts) -> Result<Route<'_>, Failure> {
-        let reads = matches!(head.method, Method::GET | Method::HEAD);
-        let path = head.uri.path();
+        let (reads, path) = (is_reading(&head.method), head.uri.path());
         if reads && path == HEALTH {
             return Ok(Route::Health);
         }
         headers::check_host(head, self.served.names.as_ref())?;
-        if let Some(route) = self.route_to_page(head, reads) {
-            return route;
+        if let Some(routes) = self.routes_for(&head.method, path, &head.headers) {
+            return Ok(Route::Own(routes));
         }
-        let first = path.strip_prefix('/').and_then(|rest| rest.split_once('/'));
-        let kind = first.and_then(|(first, _)| decode(first).ok());
-        let kind = kind.filter(|kind| self.kinds.contains_key(kind.as_str()));
-        match (&self.routes, kind) {
-            // Commands of `tepui` ask for the list of kinds.
-            (Some(_), None) if path == "/" && self.served.tokens.is_shown(&head.headers) => {}
-            (Some(routes), None) if path != METRICS => return Ok(Route::Own(routes)),
-            (Some(_), Some(kind)) => {
-                let advice = format!(
-                    "Paths below /{kind}/ belong to entities, not to the routes of the program"
-                );
-                return self.route_to_entities(head, reads).map_err(|failure| {
-                    match failure.status() {
-                        401 | 404 | 405 => failure.and(&advice),
-                        _ => failure,
-                    }
-                });
-            }
-            _ => {}
+        if let Some(response) = self.served.exposure.preflight(head) {
+            return Ok(Route::Fixed(Box::new(response)));
+        }
+        if self.is_for_page(path, reads) {
+            return self.route_to_page(head, reads);
         }
         if reads && path == METRICS {
-            self.admit(&head.headers, reads)?;
+            self.admit(head, reads)?;
             return Ok(Route::Metrics(TextFormat::preferred(&head.headers)));
         }
-        self.route_to_entities(head, reads)
+        self.route_to_entities(head, reads).map_err(|failure| {
+            match (failure.status(), &self.routes, self.kind_in(path)) {
+                (401 | 404 | 405, Some(_), Some(kind)) => failure.and(&format!(
+                    "Paths below /{kind}/ belong to entities, not to the routes of the program"
+                )),
+                _ => failure,
+            }
+        })
     }
 
     fn route_to_entities(&self, head: &Parts, reads: bool) -> Result<Route<'_>, Failure> {
-        let parts = head.uri.path().split('/').skip(1).map(decode).collect::<Result<Vec<_>, _>>();
+        let parts = path::segments(head.uri.path(), &head.headers);
         let query = head.uri.query().unwrap_or_default();
         if reads
             && let Ok([kind, key, name]) = parts.as_deref()
@@ -255,9 +286,9 @@ impl Gateway {
         {
             // A subscription runs a method, so it is checked like a message.
             if method.is_anonymous {
-                check_origin(&head.headers)
+                self.served.exposure.check_origin(&head.headers)
             } else {
-                self.admit(&head.headers, false)
+                self.admit(head, false)
             }?;
             if head.method != Method::GET {
                 return Err(Failure::method("GET", "subscribe with GET"));
@@ -269,9 +300,9 @@ impl Gateway {
             };
             return Ok(Route::Subscription(subscribe, key.clone(), arguments, after));
         }
-        self.admit(&head.headers, reads)?;
+        self.admit(head, reads)?;
         let parts = parts?;
-        if !query.is_empty() && parts.len() != 3 {
+        if !query.is_empty() && parts.len() < 3 {
             return Err(query::unexpected());
         }
         match &parts[..] {
@@ -292,7 +323,7 @@ impl Gateway {
                     return Err(Failure::method("POST", "send messages with POST"));
                 }
                 let format = headers::check_message(&head.headers)?;
-                let named = headers::request_id(&head.headers)?;
+                let named = headers::request_id(&head.headers, format)?;
                 if named.is_some() && dated.is_some() {
                     return Err(Failure::bad_request(
                         "the request has an Idempotency-Key and an id in its URL: send one of them",
@@ -303,18 +334,34 @@ impl Gateway {
                     key: key.clone(),
                     request: named.or(dated),
                     is_promise: method.promised.is_some(),
+                    wait: method
+                        .promised
+                        .map_or(Ok(None), |_| promises::preferred_wait(&head.headers))?,
                     format,
                 })
             }
+            [_, _, _, _, ..] => Err(Failure::not_found(format!(
+                "unknown path: {USAGE}. If a proxy decodes %2F, also send the encoded key in the header Tepui-Key"
+            ))),
             _ => Err(Failure::not_found(format!("unknown path: {USAGE}"))),
         }
     }
 
-    fn admit(&self, headers: &HeaderMap, reads: bool) -> Result<(), Failure> {
-        let tokens = &self.served.tokens;
+    /// Refuses a request from a proxy if the program has routes and no token. Without routes, a proxy can only be meant
+    /// for the entities.
+    fn check_proxy(&self, head: &Parts) -> Result<(), Failure> {
+        match self.routes.is_some() && !self.served.tokens.is_required() {
+            true => self.served.exposure.check_proxy(head, self.served.is_deployed),
+            false => Ok(()),
+        }
+    }
+
+    fn admit(&self, head: &Parts, reads: bool) -> Result<(), Failure> {
+        self.check_proxy(head)?;
+        let (tokens, headers) = (&self.served.tokens, &head.headers);
         if !tokens.is_required() {
             // Browsers send requests for pages of any site, but only show them the responses of their own.
-            return if reads { Ok(()) } else { check_origin(headers) };
+            return if reads { Ok(()) } else { self.served.exposure.check_origin(headers) };
         }
         if tokens.is_shown(headers) {
             return Ok(());
@@ -388,13 +435,18 @@ impl Gateway {
             Route::Subscription(subscribe, key, query, after) => {
                 return subscribe(key, query, after).await;
             }
-            Route::Message { send, key, request, is_promise: false, format } => {
+            Route::Message { send, key, request, is_promise: false, format, .. } => {
                 reply(send, key, request, (format, body)).await
             }
-            Route::Message { send, key, request, is_promise: true, format } => tokio::select! {
-                outcome = send(key, request, (format, body)) => outcome,
-                failure = abandoned(&self.served.client, true) => Err(failure),
-            },
+            Route::Message { send, key, request, is_promise: true, format, wait } => {
+                let call =
+                    promises::call(&self.served.client, send, (key, request), (format, body), wait);
+                match Box::pin(call).await {
+                    Ok(Waited::Pending(response)) => return Ok(response),
+                    Ok(Waited::Reply(reply)) => Ok(reply),
+                    Err(failure) => Err(failure),
+                }
+            }
         };
         let body = json.map_err(|failure| self.with_store_error(failure))?;
         Ok(match is_encoded {
@@ -404,13 +456,8 @@ impl Gateway {
     }
 }
 
-fn check_origin(headers: &HeaderMap) -> Result<(), Failure> {
-    match libproc::http::is_foreign(headers) {
-        true => Err(Failure::forbidden(
-            "a page of another site may not send messages: send them from its server",
-        )),
-        false => Ok(()),
-    }
+fn is_reading(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD)
 }
 
 async fn state(calls: &Calls, key: String) -> Outcome {
@@ -424,11 +471,6 @@ async fn reply(
     request: Option<RequestId>,
     body: (Format, Bytes),
 ) -> Outcome {
-    let reply = timeout(REPLY, send(key, request, body)).await;
+    let reply = timeout(REPLY, send(key, request, body, None)).await;
     reply.unwrap_or_else(|_| Err(Failure::unknown("the entity did not reply in time")))
-}
-
-fn decode(part: &str) -> Result<String, Failure> {
-    let invalid = |_| Failure::bad_request("the path is not valid UTF-8: encode keys as UTF-8");
-    Ok(percent_decode_str(part).decode_utf8().map_err(invalid)?.into_owned())
 }

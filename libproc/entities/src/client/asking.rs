@@ -11,6 +11,7 @@ use delivery::RequestId;
 use futures_util::future::{BoxFuture, TryFutureExt as _};
 use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use values::Purpose;
 
@@ -144,6 +145,8 @@ pub(crate) struct Sending<'a> {
     is_method: bool,
     /// True if another period of [`ATTACHING`] follows `until`.
     has_second_half: bool,
+    /// Notified whenever the entity reports that the promise of the request is open.
+    on_pending: Option<&'a Notify>,
 }
 
 impl<'a> Sending<'a> {
@@ -155,6 +158,7 @@ impl<'a> Sending<'a> {
             is_repeated: false,
             is_method: false,
             has_second_half: false,
+            on_pending: None,
         }
     }
 
@@ -176,6 +180,10 @@ impl<'a> Sending<'a> {
 
     pub(crate) fn sent_by(self, from: &'a Upid) -> Sending<'a> {
         Sending { from: Some(from), ..self }
+    }
+
+    pub(crate) fn notifying(self, on_pending: Option<&'a Notify>) -> Sending<'a> {
+        Sending { on_pending, ..self }
     }
 
     /// Returns the terms of the next attempt.
@@ -211,6 +219,9 @@ impl<'a> Sending<'a> {
                 if error == EntityError::Ask(AskError::Pending) {
                     (self.until, self.has_second_half) = (Instant::now() + ATTACHING, true);
                     lost_hosts.clear();
+                    if let Some(on_pending) = self.on_pending {
+                        on_pending.notify_one();
+                    }
                     last = Some(EntityError::Ask(AskError::Timeout)); // the method has run
                     continue;
                 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use delivery::RequestId;
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::client::asking::{Asked, Sending, is_panic, is_unhandled, verified};
@@ -175,7 +176,7 @@ impl<A: Entity> Entities<A> {
     }
 
     /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node.
-    /// It is repeated if it only reads, or has an id.
+    /// It is repeated if it only reads, or has an id. `on_pending` is notified every few seconds while its promise is open.
     #[doc(hidden)]
     pub async fn ask_from_json<M: Wire + Clone>(
         &self,
@@ -183,6 +184,7 @@ impl<A: Entity> Entities<A> {
         (message, json): (M, Option<bytes::Bytes>),
         request: Option<RequestId>,
         is_read: bool,
+        on_pending: Option<&Notify>,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
@@ -194,7 +196,7 @@ impl<A: Entity> Entities<A> {
             Some(request) => Sending::once::<A>(request, M::NAME),
         };
         let mut asked = Asked::<A::Protocol, M>::new(message, json)?;
-        sending.send(&self.router, key, &mut asked).await?;
+        sending.notifying(on_pending).send(&self.router, key, &mut asked).await?;
         asked.into_reply()
     }
 

@@ -46,6 +46,7 @@ pub async fn host_beside_main(
     let (host, _socket) = alone(app, node.clone(), &opened, &options, http).await?;
     let own = OwnEntities { node, client: host.client(), http, place: options.store.to_string() };
     let host = host.reached_as(OwnNames { port: http.port(), allowed: options.host_names });
+    let host = host.exposed(options.exposure);
     let ((begin, begun), (stop, stopped)) = (oneshot::channel(), oneshot::channel::<()>());
     let served = Box::pin(host.serve(workers, port, stopped, move || drop(begin.send(own))));
     let ran = async move {

@@ -17,7 +17,9 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use super::{App, Check, EntityKinds, Port, Resident, Result, Settings, Tokens, check_program};
+use super::{
+    App, Check, EntityKinds, Exposure, Port, Resident, Result, Settings, Tokens, check_program,
+};
 use crate::operations::inspector::Question;
 use crate::operations::member::{Access, Instance, Protection};
 use crate::operations::witness::{Hosted, hosted};
@@ -163,6 +165,7 @@ pub(crate) fn kinds_of<A: Entity>() -> EntityKinds {
 /// The hosts of one program.
 pub(crate) struct Deployment {
     pub(crate) instance: Instance,
+    pub(crate) exposure: Exposure,
     storage: MemoryStorage,
     lease: Duration,
 }
@@ -183,7 +186,12 @@ impl Deployment {
             address: HERE,
             seeds: Vec::new(),
         };
-        Deployment { instance, storage: MemoryStorage::default(), lease: Duration::from_secs(5) }
+        Deployment {
+            instance,
+            exposure: Exposure::default(),
+            storage: MemoryStorage::default(),
+            lease: Duration::from_secs(5),
+        }
     }
 
     /// Starts a host, and returns it once it is healthy, or the reason why it has ended.
@@ -202,6 +210,7 @@ impl Deployment {
         let mut host =
             Resident::new(app, node.clone(), store.clone(), tokens, check).deployed(None);
         host.served.capacity.sockets = CONNECTIONS_MAX;
+        host.served.exposure = self.exposure.clone();
         let (port, (stop, stopped)) = (Port::bind(HERE)?, oneshot::channel());
         let http = port.address()?;
         let ended = spawn_local(host.serve(1, port, stopped, || {}));
@@ -255,7 +264,7 @@ impl Client {
         self.headers = head.to_lowercase();
         let mut lines = self.headers.lines();
         let length = lines.find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let mut body = vec![0; length.unwrap()];
+        let mut body = vec![0; if &head[9..12] == "204" { 0 } else { length.unwrap() }];
         self.stream.read_exact(&mut body).await.unwrap();
         let body = String::from_utf8(body).unwrap();
         (head[9..12].parse().unwrap(), body.trim_end().to_owned())

@@ -3,12 +3,13 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use super::Startup;
 use super::notices::{self, WithNotices};
+use super::{Startup, exposure};
 use crate::methods::error::{Error, Result};
 use crate::methods::tasks::exchange::{LIMIT_VARIABLE, VERSION_VARIABLE, WORKER_VARIABLE};
 use crate::operations::environment::Environment;
 use crate::operations::member::Instance;
+use crate::serving::gateway::Exposure;
 
 const MIB: f64 = (1 << 20) as f64;
 
@@ -18,6 +19,7 @@ pub struct DeployedHost {
     /// Number of CPUs that it has reserved.
     pub(crate) cpus: f64,
     pub(crate) http_port: u16,
+    pub(crate) exposure: Exposure,
     /// Memory that it may use, in bytes.
     pub(crate) memory: u64,
     /// Equal for all hosts with the same definition. `None`: the scheduler has not passed it.
@@ -54,6 +56,7 @@ fn host(instance: Instance, env: &Environment) -> Result<DeployedHost> {
         instance,
         cpus: env.required("MARATHON_APP_RESOURCE_CPUS")?,
         http_port: env.required("PORT1")?,
+        exposure: exposure::of_variables(env).map_err(Error::new)?,
         memory: memory_mib.map_or(u64::MAX, |mib| (mib * MIB) as u64),
         version: env.text(VERSION_VARIABLE).map(str::to_owned),
         process: process.map(|(container, task)| format!("{container}/{task}")),

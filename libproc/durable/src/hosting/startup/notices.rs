@@ -8,18 +8,22 @@ use super::options::{
 };
 use crate::operations::admin::TOKEN_VARIABLE;
 use crate::operations::environment::Environment;
-use crate::operations::member::Settings;
+use crate::operations::member::{Protection, Settings};
 use crate::operations::place::{Place, STORE_VARIABLE};
+use crate::serving::gateway::{ORIGIN_VARIABLE, PROXY_VARIABLE};
 
 /// The variables for the connections to a database.
 const CONNECTION: [&str; 3] = [PASSWORDS[0], PASSWORDS[1], "TEPUI_LEASE_STORE"];
 /// The variables whose values a deployment chooses by itself.
 const REPLACED: [&str; 3] = [STORE_VARIABLE, TOKEN_VARIABLE, PORT_VARIABLE];
+/// The variables that allow proxies and other origins.
+const EXPOSURE: [&str; 2] = [PROXY_VARIABLE, ORIGIN_VARIABLE];
 /// The variables that name a master, in the order of their precedence.
 const MASTERS: [&str; 2] = ["TEPUI_MASTER", "MESOS_MASTER"];
 /// The variable with which the command `tepui` and frameworks authenticate to a cluster.
 const TOKEN_FILE: &str = "TEPUI_TOKEN_FILE";
 const NO_DATABASE: &str = "it only applies if the store is PostgreSQL";
+const ACCEPTS_PROXIES: &str = "a host with a token accepts all proxies";
 
 /// A decision, and the notices that the user must see before it is carried out.
 pub struct WithNotices<T> {
@@ -96,7 +100,7 @@ fn options_among(arguments: &[OsString], reason: &'static str) -> Vec<Notice> {
 }
 
 fn unreadable_variables(env: &Environment) -> Vec<Notice> {
-    let names = REPLACED.into_iter().chain(CONNECTION).chain([IP_VARIABLE]);
+    let names = REPLACED.into_iter().chain(CONNECTION).chain(EXPOSURE).chain([IP_VARIABLE]);
     let unreadable = names.filter(|name| env.has(name) && env.text(name).is_none());
     unreadable.map(|name| ignored(name, "its value is not valid UTF-8")).collect()
 }
@@ -145,6 +149,8 @@ pub(super) fn without_cluster(
         let reason = "this command starts no host";
         add(options.listen.is_some(), "--listen", reason);
         add(allows_hosts, "--allow-host", reason);
+        add(options.allows_proxy, "--allow-proxy", reason);
+        add(!options.allowed_origins.is_empty(), "--allow-origin", reason);
         add(options.memory.is_some(), "--mem", reason);
         let is_backup = matches!(action, Action::Backup(_));
         add(options.force && !is_backup, "--force", "it only applies to a host and to --backup");
@@ -152,6 +158,8 @@ pub(super) fn without_cluster(
         add(options.store.is_some() && !opens_store, "--store", "this command opens no store");
     } else if has_database || host.token.is_some() {
         add(allows_hosts, "--allow-host", "a host with a token accepts all names");
+        add(options.allows_proxy, "--allow-proxy", ACCEPTS_PROXIES);
+        notices.extend(variables(&[PROXY_VARIABLE], env, ACCEPTS_PROXIES));
     }
     notices
 }
@@ -166,7 +174,11 @@ pub(super) fn of_skipped_main(arguments: &[OsString]) -> Vec<Notice> {
 pub(super) fn of_main_on_cluster(env: &Environment) -> Vec<Notice> {
     let mut notices = unreadable_variables(env);
     let reason = "`main` uses the entities that are deployed on the cluster";
-    notices.extend(variables(&[&REPLACED[..], &CONNECTION, &[IP_VARIABLE]].concat(), env, reason));
+    notices.extend(variables(
+        &[&REPLACED[..], &CONNECTION, &EXPOSURE, &[IP_VARIABLE]].concat(),
+        env,
+        reason,
+    ));
     notices
 }
 
@@ -179,6 +191,9 @@ pub(super) fn of_deployment(
     let reason = "this program is deployed: use the commands of `tepui actors` instead";
     notices.extend(options_among(arguments, reason));
     notices.extend(variables(&REPLACED, env, reason));
+    if settings.protection != Protection::None {
+        notices.extend(variables(&[PROXY_VARIABLE], env, ACCEPTS_PROXIES));
+    }
     if settings.database.is_none() {
         notices.extend(variables(&CONNECTION, env, NO_DATABASE));
     }

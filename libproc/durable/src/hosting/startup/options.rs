@@ -7,10 +7,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::exposure;
 use crate::operations::admin::{Decision, EntityName, TOKEN_VARIABLE};
 use crate::operations::connection_string::without_password;
 use crate::operations::environment::Environment;
 use crate::operations::place::{Place, STORE_VARIABLE};
+use crate::serving::gateway::{Exposure, ORIGIN_VARIABLE, PROXY_VARIABLE};
 
 /// Ends the arguments of a program that has a `main` of its own. Other programs accept it too.
 pub(super) const SEPARATOR: &str = "--tepui";
@@ -35,6 +37,7 @@ pub struct HostOptions {
     pub(crate) is_port_chosen: bool,
     /// Names by which clients without a token may reach the program, besides `localhost`.
     pub(crate) host_names: Vec<String>,
+    pub(crate) exposure: Exposure,
     pub(crate) store: Place,
     /// True if the program starts without checking the stored entities.
     pub(crate) force: bool,
@@ -54,6 +57,8 @@ pub(super) struct Options {
     /// The host names in `--listen`.
     own_hosts: Vec<String>,
     pub(super) allowed_hosts: Vec<String>,
+    pub(super) allows_proxy: bool,
+    pub(super) allowed_origins: Vec<String>,
     pub(super) store: Option<String>,
     pub(super) force: bool,
     /// In bytes.
@@ -103,6 +108,9 @@ Options:
   --listen=HOST:PORT  Address of the HTTP port (default: 127.0.0.1:8000).
                       Other addresses than loopback need {TOKEN_VARIABLE}
   --allow-host=NAME   Name besides localhost that clients may use without {TOKEN_VARIABLE}. Repeatable
+  --allow-proxy       Let the clients of a proxy use entities, /metrics and the page without {TOKEN_VARIABLE}.
+                      Only a program with routes refuses them
+  --allow-origin=URL  Origin whose pages may use entities, such as https://app.example. Repeatable
   --store=URL         Where the data is kept: file:PATH, memory: or postgres://USER@HOST/DATABASE
                       (default: {STORE_VARIABLE}, or file:./{name}.data)
   --mem=MB            Memory that this process may use (default: its limit).
@@ -128,6 +136,8 @@ Tasks, after which the process exits. In a program with a `main` of its own, the
 Environment:
   {TOKEN_VARIABLE}         Token that clients must send as `Authorization: Bearer TOKEN`,
                       except to the program's own routes
+  {PROXY_VARIABLE}=1, {ORIGIN_VARIABLE}=URL,URL
+                      Like the options, also for a deployed program and one with a `main` of its own
   RUST_LOG            Levels of the log, such as info,{name}=debug
 
 With PostgreSQL, start any number of hosts. Clients need the token that --token prints.
@@ -201,6 +211,8 @@ impl Options {
                 self.own_hosts.extend(text.rsplit_once(':').map(|(name, _)| name.to_owned()));
             }
             "--allow-host" => self.allowed_hosts.push(host_name(value()?)?),
+            "--allow-proxy" => self.allows_proxy = true,
+            "--allow-origin" => self.allowed_origins.extend(exposure::origins(option, &value()?)?),
             "--store" => is_replaced = replace(&mut self.store, value()?),
             "--mem" => is_replaced = replace(&mut self.memory, memory(&value()?)?),
             "--check" => self.choose(Action::Check(value()?.into()))?,
@@ -278,10 +290,14 @@ impl Options {
                  which clients must send"
             ));
         }
+        let mut exposure = Exposure { takes_options: true, ..exposure::of_variables(env)? };
+        exposure.allows_proxy |= self.allows_proxy;
+        exposure.origins.extend_from_slice(&self.allowed_origins);
         Ok(HostOptions {
             listen,
             is_port_chosen: self.listen.is_some(),
             host_names: self.own_hosts.iter().chain(&self.allowed_hosts).cloned().collect(),
+            exposure,
             store,
             force: self.force,
             memory: self.memory.unwrap_or(u64::MAX),

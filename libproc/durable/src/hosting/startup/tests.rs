@@ -7,6 +7,7 @@ use super::notices::Notice;
 use super::*;
 use crate::operations::admin::Decision;
 use crate::operations::member::Protection;
+use crate::serving::gateway::Exposure;
 
 const DATABASE: &str = "TEPUI_STORE=postgres://db/shop";
 /// A program from `App::actor`, without and with a named master.
@@ -61,7 +62,9 @@ fn describe(startup: &Startup) -> String {
     match startup {
         Startup::Serve(options) => format!("serve {options:?}"),
         Startup::Command(command) => format!("{command:?}"),
-        Startup::Deployed(host) => format!("deployed {}", host.instance.address),
+        Startup::Deployed(host) => {
+            format!("deployed {} {:?}", host.instance.address, host.exposure)
+        }
         Startup::Worker(task) => format!("worker {}", task.instance.address),
         Startup::ActorHost(config) => format!("actors {config}"),
         Startup::MainOnCluster => "on cluster".to_owned(),
@@ -119,6 +122,7 @@ fn values_follow_an_equals_sign_or_a_space() {
         listen: ([0, 0, 0, 0], 80).into(),
         is_port_chosen: true,
         host_names: vec!["0.0.0.0".to_owned()],
+        exposure: Exposure { takes_options: true, ..Exposure::default() },
         store: Place::File("/data/a=b".into()),
         force: true,
         memory: 64 << 20,
@@ -135,11 +139,26 @@ fn values_follow_an_equals_sign_or_a_space() {
 }
 
 #[test]
+fn origins_get_the_form_that_browsers_send() {
+    let line = "TEPUI_ALLOW_ORIGIN=HTTPS://A.example:443/,http://[::1]:443 --allow-origin tauri://localhost";
+    assert_eq!(
+        host(line).exposure.origins,
+        ["https://a.example", "http://[::1]:443", "tauri://localhost"]
+    );
+}
+
+#[test]
 fn invalid_options_are_refused_with_the_reason() {
     for (line, part) in [
         ("--listen=0.0.0.0:80", "set TEPUI_TOKEN"),
         ("--listen=8000", "such as 127.0.0.1:8000"),
         ("--allow-host=bank.test:8000", "without a port"),
+        ("--allow-origin=*", "without paths or wildcards"),
+        ("--allow-origin=null", "such as https://app.example"),
+        ("--allow-origin=app.example:80", "such as https://app.example"),
+        ("--allow-origin=https://*.example", "wildcards"),
+        ("TEPUI_ALLOW_ORIGIN=https://a.example/shop", "without paths"),
+        ("TEPUI_ALLOW_PROXY=no", "expected 1 or 0"),
         ("--listen", "needs a value"),
         ("--store=bank.data", "expected file:PATH"),
         ("TEPUI_STORE_PASSWORD=x", "TEPUI_STORE is not"),
@@ -162,7 +181,8 @@ fn invalid_options_are_refused_with_the_reason() {
 
 #[test]
 fn each_setting_avoids_the_cluster_and_contradicts_a_named_master() {
-    let in_process = |line| Startup::MainInProcess(host(line));
+    let in_process =
+        |line| Startup::MainInProcess(HostOptions { exposure: Exposure::default(), ..host(line) });
     let serve = |line| Startup::Serve(host(&format!("{DATABASE} {line}")));
     let backup = Startup::Command(command("--store=file:a --backup x"));
     for (line, store, alone, name) in [
@@ -271,10 +291,14 @@ fn settings_in_the_wrong_place_or_form_get_a_notice() {
 /// - `r`: it is refused.
 /// - `m`: `main` runs, and gets it as an argument.
 /// - `d`: the code that opens the store reads it.
-/// - `h`: it is a variable of the hosts in whose environment the command runs.
-const EFFECTS: [(&str, &str); 14] = [
+/// - `h`: it is a variable of the hosts in whose environment the command or the worker runs.
+const EFFECTS: [(&str, &str); 18] = [
     ("uu nn uuurn mu nn", "--listen=127.0.0.1:1"),
     ("un nn uunrn mn nn", "--allow-host=bank.test"),
+    ("un nn mmnmn mn nn", "--allow-proxy"),
+    ("uu nn mmnmn mn nn", "--allow-origin=https://a.example"),
+    ("un hh nunnh nn uh", "TEPUI_ALLOW_PROXY=1"),
+    ("uu hh nuunh nu uh", "TEPUI_ALLOW_ORIGIN=https://a.example"),
     ("uu uu uuuru mn nn", "--store=file:other"),
     ("uu nn uuurn mu nn", "--mem=64"),
     ("uu un muumn mu nn", "--force"),

@@ -127,7 +127,9 @@ impl Program<'_> {
         env: &Environment,
     ) -> Result<WithNotices<HostOptions>, String> {
         let options = Options::parse(options, env)?;
-        let host = options.host(self.name, env)?;
+        let mut host = options.host(self.name, env)?;
+        // Released programs may have options of their own with these names.
+        host.exposure.takes_options = false;
         if matches!(host.store, Place::Database(_)) {
             return Err(format!(
                 "a program with `main` keeps its data in a file: use --store=file:PATH, or set {STORE_VARIABLE} to run \

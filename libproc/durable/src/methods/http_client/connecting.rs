@@ -76,6 +76,7 @@ impl HttpClient {
     /// Creates a client for the program at a URL such as `https://shop.example`. Needs the feature `http-client`.
     ///
     /// TLS trusts the certificate authorities of the system. With an invalid URL, each call fails with status 400.
+    /// The client connects directly, and does not read `HTTP_PROXY` or `HTTPS_PROXY`.
     #[must_use]
     pub fn new(url: impl AsRef<str>) -> HttpClient {
         let failing = |failure: Failure| -> Transport {

@@ -14,17 +14,21 @@ use serde::Deserialize;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    ATTEMPT, HttpClient, Pauses, REPEATING, arguments, failure_of, is_transient, whole_failure,
+    ATTEMPT, CHECK_URL, HttpClient, Pauses, REPEATING, arguments, failure_of, has_type,
+    is_transient, whole_failure,
 };
 use crate::methods::encoded::{ARGUMENTS, from_text, to_text};
 use crate::methods::failure::{Failure, Result};
 use crate::methods::reply::method_of;
+use crate::methods::subscription::sse::EVENT_STREAM;
 use crate::methods::subscription::{Item, Items, Publishes, Update, undecodable};
 
 /// Time without any data after which a connection counts as lost. Hosts send a comment every 15 seconds.
 const SILENCE: Duration = Duration::from_secs(45);
 /// Maximum size of the encoded arguments, in bytes. They are sent in a header.
 const ARGUMENTS_MAX: usize = 16 << 10;
+/// Size of a header that proxies accept by default, in bytes. nginx allows 8 KiB for the whole line.
+const USUAL_HEADER_MAX: usize = 8000;
 
 struct Reader {
     client: HttpClient,
@@ -48,18 +52,23 @@ impl Reader {
         loop {
             let mut request = self
                 .client
-                .request((self.entity.0, &self.entity.1), self.method, "")
+                .request((self.entity.0, &self.entity.1), self.method, "")?
                 .header(ARGUMENTS, &self.arguments[..]);
             if let Some(position) = self.position {
                 request = request.header("last-event-id", position.to_string());
             }
             let failure = match timeout(ATTEMPT, self.client.send(request, Bytes::new())).await {
-                Ok(Ok(response)) if response.status() == 200 => {
+                Ok(Ok(response))
+                    if response.status() == 200 && has_type(&response, EVENT_STREAM) =>
+                {
                     (self.body, self.buffer, self.searched) =
                         (response.into_body(), BytesMut::new(), 0);
                     return Ok(());
                 }
-                Ok(Ok(response)) => failure_of(response).await,
+                Ok(Ok(response)) => {
+                    let advice = self.advice(response.status().as_u16());
+                    failure_of(response, &advice).await
+                }
                 Ok(Err(failure)) => failure,
                 Err(_) => Failure::unknown("the host does not answer"),
             };
@@ -67,6 +76,16 @@ impl Reader {
                 return Err(failure);
             }
             pauses.wait().await;
+        }
+    }
+
+    /// Returns the advice for a status that another server than a host has sent.
+    fn advice(&self, status: u16) -> String {
+        match (status, self.arguments.len()) {
+            (400 | 431, bytes @ USUAL_HEADER_MAX..) => format!(
+                "the arguments need a header of {bytes} bytes, so raise the limit of the proxy, or send them in a call"
+            ),
+            _ => CHECK_URL.to_owned(),
         }
     }
 

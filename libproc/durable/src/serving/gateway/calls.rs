@@ -4,6 +4,7 @@
 //! the two formats write differently, such as addresses and maps with numbers as keys.
 
 use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
 
 use axum_core::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use futures_util::future::LocalBoxFuture;
 use hyper::header;
 use libproc::{Accepts, AskError, MessageTable as _, MessageVisitor, Node, Wire};
 use serde_json::{Value, json};
+use tokio::sync::Notify;
 
 use super::arguments::{self, Argument};
 use super::query;
@@ -28,8 +30,10 @@ use crate::operations::inspector::Outcome;
 
 type Answer = LocalBoxFuture<'static, Outcome>;
 
-/// Sends the message in a body to the entity with a key. With an id, the entity handles it once.
-pub(super) type Sender = Box<dyn Fn(String, Option<RequestId>, (Format, Bytes)) -> Answer>;
+/// Sends the message in a body to the entity with a key. With an id, the entity handles it once. The last argument is
+/// notified when the entity reports that the promise of the call is open.
+pub(super) type Sender =
+    Box<dyn Fn(String, Option<RequestId>, (Format, Bytes), Option<Rc<Notify>>) -> Answer>;
 
 /// The requests that one kind of entities answers.
 pub(crate) struct Calls {
@@ -135,7 +139,7 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                 Box::pin(subscribe::<A, M>(client.clone(), key, query, after))
             }))
         } else {
-            Way::Call(Box::new(move |key, request, (format, body)| {
+            Way::Call(Box::new(move |key, request, (format, body), on_pending| {
                 let (entities, client) = (entities.clone(), client.clone());
                 Box::pin(async move {
                     let mut expected = Expected::new(A::KIND, method, &|| body.len());
@@ -150,7 +154,13 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                     // Only a request with an id can wait for a promise.
                     let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
                     let reply = match entities
-                        .ask_from_json(&key, (message, json), request, method.is_read)
+                        .ask_from_json(
+                            &key,
+                            (message, json),
+                            request,
+                            method.is_read,
+                            on_pending.as_deref(),
+                        )
                         .await
                     {
                         Ok(reply) if format == Format::Encoded => encoded::reply::<M>(&reply),

@@ -243,6 +243,7 @@ impl Connection {
         self.is_handling.set(true);
         let is_from_event_source = sse::is_from_event_source(request.headers());
         let may_repeat = request.method().is_safe();
+        let cors = self.port.gateway.cors_headers(&request);
         let (head, body) = request.into_parts();
         let is_withheld = head.headers.contains_key(header::EXPECT);
         self.has_unread_input.set(!body.is_end_stream());
@@ -262,6 +263,7 @@ impl Connection {
                 _ => {}
             }
         }
+        response.headers_mut().extend(cors);
         self.is_handling.set(false);
         let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         if (self.is_ending() || self.is_refused(&response)) && !is_upgraded {

@@ -91,14 +91,19 @@ pub(super) fn check_message(headers: &HeaderMap) -> Result<Format, Failure> {
 }
 
 /// Returns the id in `Idempotency-Key`, which may be in quotes.
-pub(super) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Failure> {
+pub(super) fn request_id(
+    headers: &HeaderMap,
+    format: Format,
+) -> Result<Option<RequestId>, Failure> {
     let mut values = headers.get_all("idempotency-key").iter();
     let Some(value) = values.next() else {
         return Ok(None);
     };
     let text = std::str::from_utf8(value.as_bytes()).unwrap_or_default();
     let unquoted = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    match unquoted.unwrap_or(text) {
+    // No release of `HttpClient` escapes its keys.
+    let unescaped = unquoted.filter(|_| format == Format::Json).and_then(unescape);
+    match unescaped.as_deref().or(unquoted).unwrap_or(text) {
         name if !name.is_empty() && values.next().is_none() => Ok(Some(RequestId::named(name))),
         _ => Err(Failure::bad_request(
             "invalid Idempotency-Key: send it once, with a text that identifies the request",
@@ -106,9 +111,37 @@ pub(super) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Failu
     }
 }
 
+/// Decodes the content of a string of RFC 8941. `None`: the client has not escaped it.
+fn unescape(text: &str) -> Option<String> {
+    let (mut decoded, mut chars) = (String::new(), text.chars());
+    while let Some(char) = chars.next() {
+        decoded.push(match char {
+            '\\' => chars.next().filter(|next| matches!(next, '"' | '\\'))?,
+            '"' => return None,
+            other => other,
+        });
+    }
+    Some(decoded)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escapes_in_a_quoted_idempotency_key_are_decoded() {
+        for (value, format, key) in [
+            (r#""a\"b\\c""#, Format::Json, r#"a"b\c"#),
+            (r#""a\b""#, Format::Json, r"a\b"),
+            (r#""a"\\b""#, Format::Json, r#"a"\\b"#),
+            (r"a\\b", Format::Json, r"a\\b"),
+            (r#""a\\b""#, Format::Encoded, r"a\\b"),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("idempotency-key", value.parse().unwrap());
+            assert_eq!(request_id(&headers, format), Ok(Some(RequestId::named(key))), "{value}");
+        }
+    }
 
     #[test]
     fn only_foreign_names_with_the_own_port_are_refused() {

@@ -41,30 +41,29 @@ impl Served {
 }
 
 impl Gateway {
-    /// Routes a request for the page. `None`: it is for another path, or the program is deployed.
-    pub(super) fn route_to_page(
-        &self,
-        head: &Parts,
-        reads: bool,
-    ) -> Option<Result<Route<'_>, Failure>> {
-        let path = head.uri.path();
-        if self.served.is_deployed {
-            return None;
-        }
-        if reads && path == PAGE.trim_end_matches('/') {
-            let moved = (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, PAGE)]);
-            return Some(Ok(Route::Fixed(Box::new(moved.into_response()))));
-        }
-        let path = path.strip_prefix(PAGE)?;
+    /// Returns true if a path belongs to the page, and this host serves the page.
+    pub(super) fn is_for_page(&self, path: &str, reads: bool) -> bool {
+        !self.served.is_deployed
+            && (path.starts_with(PAGE) || reads && path == PAGE.trim_end_matches('/'))
+    }
+
+    pub(super) fn route_to_page(&self, head: &Parts, reads: bool) -> Result<Route<'_>, Failure> {
+        let Some(path) = head.uri.path().strip_prefix(PAGE) else {
+            // Relative, because a proxy may have removed a prefix.
+            let location = [(header::LOCATION, PAGE.trim_start_matches('/'))];
+            return Ok(Route::Fixed(Box::new(
+                (StatusCode::TEMPORARY_REDIRECT, location).into_response(),
+            )));
+        };
         // The files contain no data, and the page needs them to ask for the token.
-        Some(match program_page::find(path).filter(|_| reads) {
-            Some(file) => Ok(Route::Fixed(Box::new(response_with(file)))),
-            None => self.admit(&head.headers, reads).map(|()| {
-                let query = head.uri.query().unwrap_or_default().to_owned();
-                let (method, path) = (head.method.clone(), path.to_owned());
-                Route::Page(Question { method, path, query, body: bytes::Bytes::new() })
-            }),
-        })
+        if let Some(file) = program_page::find(path).filter(|_| reads) {
+            self.check_proxy(head)?;
+            return Ok(Route::Fixed(Box::new(response_with(file))));
+        }
+        self.admit(head, reads)?;
+        let query = head.uri.query().unwrap_or_default().to_owned();
+        let (method, path) = (head.method.clone(), path.to_owned());
+        Ok(Route::Page(Question { method, path, query, body: bytes::Bytes::new() }))
     }
 
     /// Answers what the master answers for a deployed program, and passes on the rest.

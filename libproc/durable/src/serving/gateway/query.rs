@@ -17,11 +17,15 @@ pub(super) fn request_id(query: &str) -> Result<Option<RequestId>> {
     let Some(id) = query.strip_prefix("request=").filter(|id| !id.contains('&')) else {
         return Err(unexpected());
     };
+    parse_id(id).map(Some)
+}
+
+pub(super) fn parse_id(id: &str) -> Result<RequestId> {
     let parts = id.split_once('-').filter(|(_, random)| random.len() >= 8);
     let dated = parts.and_then(|(ms, random)| {
         Some(RequestId::dated(ms.parse().ok()?, RequestId::named(random).to_bits()))
     });
-    dated.map(Some).ok_or_else(|| {
+    dated.ok_or_else(|| {
         let text = "invalid request id: send the milliseconds since 1970, `-`, and at least 8 random characters";
         Failure::bad_request(text)
     })

@@ -1,5 +1,7 @@
 //! Requests to the gateway of a host.
 
+#![allow(unreachable_pub, reason = "only public methods are served")]
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -10,15 +12,27 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use super::bodies::BODY_MAX;
-use crate::App;
 use crate::hosting::resident::tests::{
     Account, CONNECTIONS_MAX, Clerk, Client, Deployment, Deposit, kinds_of, run_test, send,
 };
 use crate::operations::member::Protection;
 use crate::operations::tokens::{OPERATOR_HEADER, rotate_token};
+use crate::{App, Failure};
 
 const FIVE: &str = r#"{"amount": 5}"#;
 const EVENTS: [(&str, &str); 1] = [("content-type", "text/event-stream")];
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Board {}
+
+#[crate::entity(publishes = String)]
+impl Board {
+    /// Fails, so that its response ends.
+    #[subscription(anonymous)]
+    pub fn follow(&self) -> Result<(), Failure> {
+        Err(Failure::conflict("the method has run"))
+    }
+}
 
 #[test]
 fn requests_get_their_reply_or_the_reason() {
@@ -121,6 +135,84 @@ fn secured_cluster_requires_the_token_except_for_health_checks() {
         }
         let head = format!("POST /account/ada/Deposit\nAuthorization: Bearer {token}");
         assert_eq!(send(&host, &head, FIVE).await, (200, "5".to_owned()));
+        host.stop().await;
+        Ok(())
+    });
+}
+
+fn app_with_route() -> App {
+    let router = axum::Router::new().route("/short", get(async || "short"));
+    App::new("bank").entity::<Account>().entity::<Board>().routes(|_| router)
+}
+
+#[test]
+fn proxy_needs_permission_if_the_program_has_routes_and_no_token() {
+    run_test(async {
+        for (app, protection, allows_proxy, expected) in [
+            (app_with_route(), Protection::None, false, 403),
+            (app_with_route(), Protection::None, true, 200),
+            (app_with_route(), Protection::Secret, false, 200),
+            (App::new("bank").entity::<Account>(), Protection::None, false, 200),
+        ] {
+            let mut deployment = Deployment::new(protection);
+            deployment.exposure.allows_proxy = allows_proxy;
+            let host = deployment.start_app(app).await?;
+            let token = deployment.instance.access.token();
+            let status = async |line: &str| {
+                let head = format!("{line}\nVia: 1.1 proxy\nAuthorization: Bearer {token}");
+                send(&host, &head, FIVE).await.0
+            };
+            for line in ["POST /account/a/Deposit", "GET /%61ccount/a", "GET /metrics"] {
+                assert_eq!(status(line).await, expected, "{line}");
+            }
+            if expected == 403 {
+                assert_eq!((status("GET /short").await, status("GET /health").await), (200, 200));
+                assert_eq!(status("GET /board/a/follow").await, 409);
+                assert_eq!(send(&host, "POST /account/a/Total", "").await, (200, "0".to_owned()));
+            }
+            host.stop().await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn allowed_origin_gets_cors_headers_and_still_needs_the_token() {
+    run_test(async {
+        let mut deployment = Deployment::new(Protection::Secret);
+        deployment.exposure.origins = vec!["https://a.example".to_owned()];
+        let host = deployment.start_app(app_with_route()).await?;
+        let call = format!(
+            "POST /account/a/Total\nAuthorization: Bearer {}",
+            deployment.instance.access.token()
+        );
+        let preflight =
+            "OPTIONS /account/a/Total\nAccess-Control-Request-Headers: authorization,prefer";
+        for (head, origin, status, is_shared) in [
+            (preflight, "https://a.example", 204, true),
+            (&call, "https://a.example", 200, true),
+            ("POST /account/a/Total", "https://a.example", 401, true),
+            ("GET /board/a/follow", "https://a.example", 409, true),
+            ("GET /board/a/follow", "http://a.example", 403, false),
+            (preflight, "https://a.example.org", 401, false),
+            ("OPTIONS /short", "https://a.example", 405, false),
+        ] {
+            let mut client = Client::connect(host.http).await;
+            assert_eq!(
+                client.send(&format!("{head}\nOrigin: {origin}"), "").await.0,
+                status,
+                "{head}"
+            );
+            assert_eq!(
+                client.headers.contains("allow-origin: https://a.example"),
+                is_shared,
+                "{head}"
+            );
+            assert_eq!(
+                client.headers.contains("allow-headers: authorization,prefer"),
+                status == 204
+            );
+        }
         host.stop().await;
         Ok(())
     });
