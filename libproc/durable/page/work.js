@@ -72,7 +72,7 @@ export function followHistory(element, { program, signal }, entity) {
     const entries = merged(histories);
     return [
       subscribers > 0 && h('p', {}, `Subscribers: ${whole(subscribers)}`),
-      entries.length ? table(['Time', 'Method', 'Cause', '#Duration', 'Outcome'], entries.map(cells)) : quiet('Nothing has happened.'),
+      entries.length ? table(['Time', 'Method', 'Cause', '#Duration', 'Outcome'], entries.map(cells)) : quiet('The running hosts have no history of this entity.'),
       quiet(`Hosts keep commits, errors and attempts in their memory: ${since.join('; ')}.`),
     ];
   });

@@ -10,7 +10,7 @@
 //! find entities, [`clients`] in other programs, [`tasks`] to run commands, and [`workers`] to compute on
 //! other machines. [`endings`] compares how each kind of work ends.
 //!
-//! Then: [`values`], [`testing`], [`running`], [`upgrades`] and [`postgres`].
+//! Then: [`values`], [`testing`], [`running`], [`traces`], [`upgrades`] and [`postgres`].
 //!
 //! # Pages in the repository
 //! These pages are not part of this reference:
@@ -62,6 +62,9 @@ pub mod tasks {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("guide/links.txt"))]
 #[doc = include_str!("guide/testing.md")]
 pub mod testing {}
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("guide/links.txt"))]
+#[doc = include_str!("guide/traces.md")]
+pub mod traces {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("guide/links.txt"))]
 #[doc = include_str!("guide/upgrades.md")]
 pub mod upgrades {}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use entities::__private::{Attempt, PreparedStep, StepOutcome, encode};
 use futures_util::future::BoxFuture;
+use libproc::trace;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::Instrument as _;
@@ -35,6 +36,12 @@ impl Step {
     /// Returns the key of the entity that has started the step.
     pub fn entity_key(&self) -> &str {
         &self.attempt.entity_key
+    }
+
+    /// Returns the value for the header `traceparent` of an outgoing request. `None`: the step is not part of a
+    /// [trace](crate::guide::traces).
+    pub fn traceparent(&self) -> Option<String> {
+        trace::current().or(self.attempt.trace()).map(|context| context.to_string())
     }
 
     /// Returns the methods of the entity that has started the step, to report [progress](crate::guide::steps#progress).
@@ -96,9 +103,11 @@ pub fn prepare_step<M: Serialize + DeserializeOwned + Send + 'static>(
     let arguments: M = values::decode(body)
         .map_err(|error| format!("its arguments do not fit this version: {error}"))?;
     Ok(Box::new(move |attempt: Attempt| {
+        let context = attempt.trace();
+        let _trace = trace::switch(context.as_ref()); // the parent of the span
         let span = log::span(attempt.kind, &attempt.entity_key);
         let step = Step { shared: Shared::of(attempt.context.clone()), attempt: Arc::new(attempt) };
-        Box::pin(run(arguments, step).instrument(span))
+        Box::pin(trace::within(context, run(arguments, step).instrument(span)))
     }))
 }
 

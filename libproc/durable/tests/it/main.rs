@@ -18,6 +18,7 @@ mod scheduling;
 mod simulated;
 mod stores;
 mod tasks;
+mod traces;
 mod values;
 mod versions;
 mod workers;

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::admin::tasks::TaskChanges;
 use crate::forms::key::{escape, unescape};
 use crate::forms::queued::{QUEUED, prefix_of, step_of, time_ms_of, topic};
+use crate::forms::trace::StoredTrace;
 use crate::host::store::Store;
 use crate::instance::timers::attempt::{Attempt, StepOutcome};
 use crate::routing::error::EntityError;
@@ -143,8 +144,8 @@ impl StepQueue {
                     // If this fails, the next claim of the entry removes it.
                     let removal = Change::Expunge { name: entry.name, expected: entry.version };
                     let _ = storage.commit(vec![removal]).await;
-                    if let ToWorker::Assigned { attempt: number, body } = answer {
-                        let attempt = Attempt { number, ..attempt };
+                    if let ToWorker::Assigned { attempt: number, body, trace } = answer {
+                        let attempt = Attempt { number, trace, ..attempt };
                         return Ok(Claim::Assigned(Assignment { attempt, body: body.into_vec() }));
                     }
                     (index, self.collided) = (any(&entries), Some(Instant::now()));
@@ -167,6 +168,7 @@ impl StepQueue {
             entity_key: unescape(key).into(),
             idempotency_key: step.to_owned(),
             number: 0,
+            trace: StoredTrace::NONE,
             context: self.store.program().context.clone(),
             node: self.store.node().clone(),
             worker: Some((self.worker.clone(), store.router(self.store.node(), self.kind))),

@@ -23,5 +23,6 @@ pub(crate) mod task;
 pub(crate) mod timer_action;
 pub(crate) mod timer_mark;
 pub(crate) mod timing;
+pub(crate) mod trace;
 pub(crate) mod value;
 pub(crate) mod work;

@@ -20,6 +20,7 @@ use crate::forms::level::Level;
 use crate::forms::outcome::SharedArgument;
 use crate::forms::record::{FORMAT, encode, encode_with, set};
 use crate::forms::timer_mark::TimerMark;
+use crate::forms::trace::StoredTrace;
 
 pub(crate) const WORK: &str = "work/";
 pub(crate) const FAILED: &str = "failed/";
@@ -61,6 +62,8 @@ pub(crate) struct Post {
     /// `None`: the body is the whole message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shared: Option<Box<SharedArgument>>,
+    #[serde(default, skip_serializing_if = "StoredTrace::is_none")]
+    pub(crate) trace: StoredTrace,
 }
 
 /// A message that is posted when a reply or the result of a step is known.
@@ -181,6 +184,7 @@ impl Post {
             then: None,
             mark: None,
             shared: None,
+            trace: StoredTrace::NONE,
         }
     }
 

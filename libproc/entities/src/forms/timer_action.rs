@@ -9,6 +9,7 @@ use crate::forms::key::{Kind, decode_kind};
 use crate::forms::pending::PendingId;
 use crate::forms::post::Continuation;
 use crate::forms::task::Watch;
+use crate::forms::trace::StoredTrace;
 
 /// Approximate size of a timer or a step without its texts and arguments, in bytes.
 pub(crate) const FIXED_BYTES: usize = 100;
@@ -28,6 +29,8 @@ pub(crate) struct TimerAction {
     /// True for a disconnect post whose subscriber has left. Always false below level 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) follows_disconnect: bool,
+    #[serde(default, skip_serializing_if = "StoredTrace::is_none")]
+    pub(crate) trace: StoredTrace,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +79,13 @@ impl TimerAction {
             then,
             pending: None,
             follows_disconnect: false,
+            trace: StoredTrace::NONE,
         }
+    }
+
+    /// Makes the action continue the current trace.
+    pub(crate) fn traced(self) -> TimerAction {
+        TimerAction { trace: StoredTrace::current(), ..self }
     }
 
     /// Returns what the record keeps of an action that is stored outside it.

@@ -15,6 +15,7 @@ use crate::forms::post::Continuation;
 use crate::forms::task::Watch;
 use crate::forms::timer_action::FIXED_BYTES;
 use crate::forms::timing::Timer;
+use crate::forms::trace::StoredTrace;
 
 pub(crate) use encoding::Untimed;
 
@@ -74,6 +75,7 @@ pub(crate) struct Call {
     pub(crate) pending: Option<PendingId>,
     /// True for a disconnect post whose subscriber has left. Always false below level 4.
     pub(crate) follows_disconnect: bool,
+    pub(crate) trace: StoredTrace,
 }
 
 /// The kinds of stored work. Exhaustive, so that a new kind does not compile without its tests.

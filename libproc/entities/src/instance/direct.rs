@@ -127,7 +127,7 @@ impl<A: Entity> Shell<A> {
             }
         };
         match self.inner.waiting_calls(false, ctx) {
-            Some(calls) if calls.len() < HELD_MAX => calls.push_back(Box::new(work)),
+            Some(calls) if calls.len() < HELD_MAX => calls.push_back(Box::new(ctx.postponed(work))),
             Some(_) => {}
             None => work(self, ctx),
         }

@@ -79,7 +79,7 @@ impl<A: Entity> Inner<A> {
         };
         let action = TimerAction::new(Task::Promise { caller }, message.to_owned(), reply, then);
         let delay = Due::after(timeout).delay(self.journal.handler_time(|| self.site.now_ms()));
-        self.journal.set_action(&name::of_promise(id), Some((action, delay)));
+        self.journal.set_action(&name::of_promise(id), Some((action.traced(), delay)));
     }
 
     /// Ends a promise with an outcome of the current method.
@@ -102,11 +102,12 @@ impl<A: Entity> Inner<A> {
         reply: Option<(Bytes, Option<&mut Receivers>)>,
         ctx: &mut Context<Shell<A>>,
     ) {
-        let Some(StoredWork::Promise { caller, call: Call { body, then, .. }, .. }) =
+        let Some(StoredWork::Promise { caller, call: Call { body, then, trace, .. }, .. }) =
             self.journal.whole_work(name)
         else {
             return;
         };
+        let _trace = trace.enter();
         let (reply, mut shared) = reply.unwrap_or_else(|| (body.into_vec().into(), None));
         self.journal.set_action(name, None);
         match (then, &mut shared) {

@@ -162,7 +162,9 @@ impl<A: Entity> Inner<A> {
     fn end_refused(&mut self, mut run: Run, error: &AskError) {
         if *error != AskError::NoProcess {
             run.count(true);
-            run.result.failure = Some(Happened::shortened(&error.to_string()));
+            let panic = self.handler.take_returned().filter(|_| *error == AskError::Panicked);
+            let text = panic.and_then(|it| it.error).unwrap_or_else(|| error.to_string());
+            run.result.failure = Some(Happened::shortened(&text));
             Run { meter: None, ..run }.record(self);
         }
         if let Some(direct) = self.handler.take_direct() {

@@ -26,6 +26,7 @@ use crate::instance::scope::Scope;
 use crate::instance::site::{CloseReason, Controls, LEASE_EXPIRED, Report, Site};
 use crate::instance::subscribers::Subscribers;
 use crate::instance::timers::due::Schedule;
+use crate::instance::transaction::Returned;
 use crate::instance::waits::memory_timers::Running;
 use crate::instance::waits::open_posts::WorkToken;
 use crate::node::meters::Meter;
@@ -233,13 +234,18 @@ impl<A: Entity> Shell<A> {
         inner.backlog.undo(before.held, inner.journal.length());
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        let text = text.unwrap_or("a panic without a message");
+        if refusal.is_none() {
+            let error = Some(format!("it has panicked: {text}"));
+            inner.handler.set_returned(Some(Returned { error, reply: Vec::new() }));
+        }
         let work = inner.handler.take_work();
         let was_open = inner.take_post(work);
         let name = was_open.as_ref().map(|stored| stored.name.clone());
         if let Some(stored) = was_open {
             inner.handler.set_origin(Some(Origin::Post(stored)));
         }
-        inner.record_failure(text.unwrap_or("a panic without a message"), ctx);
+        inner.record_failure(text, ctx);
         if let Some(name) = name {
             inner.closed_post(name, ctx);
         }

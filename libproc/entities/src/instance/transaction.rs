@@ -37,7 +37,7 @@ const STATE_MAX: usize = 1 << 20;
 /// The result of a handler.
 #[derive(Default)]
 pub(crate) struct Returned {
-    /// Text of the `Err` of a method. `None`: it has succeeded.
+    /// Text of the `Err` or the panic of a method. `None`: it has succeeded.
     pub(crate) error: Option<String>,
     /// See [`Inner::encode_reply`](crate::instance::shell::Inner::encode_reply).
     pub(crate) reply: Vec<u8>,
@@ -330,7 +330,9 @@ fn timer_action(outgoing: &Outgoing, now_ms: u64, sequence: u64) -> TimerAction 
             Task::Post { kind: message.kind, key: escape(&message.key).into_owned() }
         }
     };
-    TimerAction::new(task, message.name.to_owned(), message.body.clone(), then)
+    let action = TimerAction::new(task, message.name.to_owned(), message.body.clone(), then);
+    // A delay ends the trace. Otherwise that of a periodic timer would never end.
+    if matches!(outgoing.start(), Start::Now) { action.traced() } else { action }
 }
 
 fn continuation((message, field): &(Message, &'static str)) -> Continuation {

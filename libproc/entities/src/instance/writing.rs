@@ -9,9 +9,11 @@ use futures_util::future::BoxFuture;
 use libproc::__private::refuse;
 use libproc::prelude::*;
 use libproc::text::Chain;
+use libproc::trace;
 use state::StorageError;
 
 use crate::forms::task::{QUEUE, TASKS};
+use crate::forms::trace::StoredTrace;
 use crate::forms::{json, post};
 use crate::instance::entity::Entity;
 use crate::instance::life;
@@ -42,6 +44,16 @@ pub(crate) fn fail_held<A: Entity>(held: VecDeque<(u64, Held<A>)>, error: AskErr
     })));
 }
 
+/// Makes an action continue the current trace when it is released.
+#[inline]
+fn in_current_trace<A: Entity>(act: Held<A>) -> Held<A> {
+    let Some(context) = trace::current() else { return act };
+    Box::new(move |inner, ctx| {
+        let _trace = trace::resume(context);
+        act(inner, ctx);
+    })
+}
+
 impl<A: Entity> Inner<A> {
     /// Runs an action now, or once all events so far are stored.
     pub(crate) fn hold(
@@ -52,7 +64,7 @@ impl<A: Entity> Inner<A> {
         if self.journal.is_settled() {
             return act(self, ctx);
         }
-        self.backlog.hold(self.journal.length(), Box::new(act));
+        self.backlog.hold(self.journal.length(), in_current_trace(Box::new(act)));
     }
 
     /// Adds the JSON copy of a state to the next write, if the kind has one.
@@ -124,6 +136,8 @@ impl<A: Entity> Shell<A> {
         let state = || level.encode_snapshot(A::KIND, self.state.as_ref()?);
         if let Some(write) = self.inner.journal.write(state) {
             ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
+                // The work that has waited for this write may belong to other requests.
+                let _trace = StoredTrace::NONE.enter();
                 let is_undone = A::SQL && shell.end_trial(&written.0, ctx);
                 if !is_undone && let Err(why) = shell.inner.written(written, ctx) {
                     return ctx.fail(why);

@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+
+use crate::forms::key::unescape;
 
 /// Maximum size of the history in bytes, and the share of the host's memory that it may take.
 const BYTES_MAX: usize = 4 << 20;
@@ -20,7 +22,7 @@ const LISTED_MAX: usize = 200;
 pub(crate) enum Cause {
     Call,
     /// A post of this sender, as `KIND/KEY` with the escaped key.
-    Post(Box<str>),
+    Post(#[serde(serialize_with = "unescaped")] Box<str>),
     Timer,
     Tick,
     Progress,
@@ -29,6 +31,10 @@ pub(crate) enum Cause {
     Attempt(u32),
     /// The entity was deleted. Its earlier entries must be hidden, also those of other hosts.
     Deletion,
+}
+
+fn unescaped<S: Serializer>(sender: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&unescape(sender))
 }
 
 #[derive(Debug, Clone, Serialize)]

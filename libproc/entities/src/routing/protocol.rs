@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::forms::published::Position;
+use crate::forms::trace::StoredTrace;
 
 protocol! {
     /// Messages to the host process of one kind of entities.
@@ -119,7 +120,12 @@ pub(crate) enum FromWorker {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ToWorker {
     /// The worker has this attempt. Only the answer to a claim has the arguments.
-    Assigned { attempt: u32, body: ByteBuf },
+    Assigned {
+        attempt: u32,
+        body: ByteBuf,
+        #[serde(default, skip_serializing_if = "StoredTrace::is_none")]
+        trace: StoredTrace,
+    },
     /// The step does not wait, and the worker does not have it.
     Unassigned,
     /// The step waits for a worker of another version.

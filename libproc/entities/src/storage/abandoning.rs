@@ -74,7 +74,7 @@ impl EntityStore {
         record: &mut Record,
         action: TimerAction,
     ) -> Option<Change> {
-        let TimerAction { task: Task::Promise { caller }, body, then, .. } = action else {
+        let TimerAction { task: Task::Promise { caller }, body, then, trace, .. } = action else {
             return None;
         };
         if let Some((request, message)) = caller {
@@ -84,7 +84,7 @@ impl EntityStore {
         let (then, (kind, key)) = (then?, entity_of(&names.record));
         let post =
             Post::new(format!("{kind}/{key}"), &then.message, then.body_with(&body), self.now_ms());
-        let post = Post { mark: then.mark, ..post };
+        let post = Post { mark: then.mark, trace, ..post };
         // The number is beyond those of the entity's own posts.
         let number = libproc::env::random() as u64 | 1 << 63;
         Some(post.at_level(self.level()).addition((then.kind, &then.key), record.epoch, number))

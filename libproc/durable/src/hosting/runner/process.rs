@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use default_log::Lines;
 use futures_util::TryFutureExt as _;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -41,11 +42,8 @@ fn follow(
         let (_open, mut line) = (open, Vec::new());
         while let Ok(1..) = output.by_ref().take(LINE_MAX).read_until(b'\n', &mut line) {
             if let Some(label) = &label {
-                let _ = writeln!(
-                    io::stderr(),
-                    "{label}: {}",
-                    String::from_utf8_lossy(&line).trim_end()
-                );
+                let text = format!("{label}: {}", String::from_utf8_lossy(&line).trim_end());
+                let _ = Lines(io::stderr()).write_all(text.as_bytes());
             }
             let (tail, length) = &mut *shared.lock();
             *length += line.len() as u64;

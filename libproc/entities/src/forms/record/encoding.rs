@@ -373,6 +373,7 @@ mod tests {
             then: None,
             pending: None,
             follows_disconnect: false,
+            trace: Default::default(),
         };
         // Each bit adds one part.
         for parts in 0..2048_u32 {

@@ -11,6 +11,7 @@ use crate::forms::post::Continuation;
 use crate::forms::task::Watch;
 use crate::forms::timer_action::{Task, TimerAction};
 use crate::forms::timing::{DELAY_MAX_MS, Delay, Timer};
+use crate::forms::trace::StoredTrace;
 
 /// Stored delay of work that is never due, in milliseconds. No timer has it.
 const UNTIMED_MS: u64 = DELAY_MAX_MS + 1;
@@ -37,6 +38,8 @@ pub(crate) struct ActionRef<'a> {
     pending: Option<PendingId>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     follows_disconnect: bool,
+    #[serde(skip_serializing_if = "StoredTrace::is_none")]
+    trace: &'a StoredTrace,
 }
 
 #[derive(Serialize)]
@@ -97,11 +100,12 @@ impl StoredWork {
         action: Option<TimerAction>,
     ) -> StoredWork {
         let (was_due, attempts) = (attempts.is_some(), attempts.unwrap_or(0));
-        let Some(TimerAction { task, message, body, then, pending, follows_disconnect }) = action
+        let Some(TimerAction { task, message, body, then, pending, follows_disconnect, trace }) =
+            action
         else {
             return StoredWork::Reminder { timer, failures: attempts };
         };
-        let call = Call { message, body, then, pending, follows_disconnect };
+        let call = Call { message, body, then, pending, follows_disconnect, trace };
         match task {
             Task::Post { kind, key } => {
                 StoredWork::Post { timer, failures: attempts, kind, key, call }
@@ -152,7 +156,7 @@ impl StoredWork {
                 TaskRef::Command { id, on_start, hostname, watch: watch.as_deref() }
             }
         };
-        let Call { message, body, then, pending, follows_disconnect } = self.call()?;
+        let Call { message, body, then, pending, follows_disconnect, trace } = self.call()?;
         Some(ActionRef {
             task,
             message,
@@ -160,12 +164,13 @@ impl StoredWork {
             then,
             pending: *pending,
             follows_disconnect: *follows_disconnect,
+            trace,
         })
     }
 
     /// Returns `None` for a reminder.
     pub(crate) fn action(&self) -> Option<TimerAction> {
-        let ActionRef { task, message, body, then, pending, follows_disconnect } =
+        let ActionRef { task, message, body, then, pending, follows_disconnect, trace } =
             self.action_ref()?;
         let task = match task {
             TaskRef::Post { kind, key } => Task::Post { kind, key: key.into() },
@@ -188,6 +193,7 @@ impl StoredWork {
             then: then.clone(),
             pending,
             follows_disconnect,
+            trace: trace.clone(),
         })
     }
 }

@@ -426,6 +426,7 @@ impl<A: Entity> Shell<A> {
         };
         let Some(body) = body else { return Ok(()) };
         let name = stored.post.message.clone();
+        let _trace = stored.post.trace.enter();
         let attempt = match stored.post.is_begun {
             true => Attempt::Fail("its entity ended after the handler had stored something".into()),
             false => self.inner.attempt(&stored),

@@ -5,6 +5,7 @@ use serde_bytes::ByteBuf;
 
 use crate::forms::outcome::SharedArgument;
 use crate::forms::post::{self, Continuation, Post};
+use crate::forms::trace::StoredTrace;
 use crate::instance::entity::Entity;
 use crate::instance::shell::Inner;
 
@@ -39,7 +40,7 @@ impl<A: Entity> Inner<A> {
         self.journal.post(kind, key, post);
     }
 
-    /// Returns a post from this entity.
+    /// Returns a post from this entity, in the current trace.
     pub(crate) fn new_post(
         &mut self,
         message: String,
@@ -51,7 +52,8 @@ impl<A: Entity> Inner<A> {
         {
             then.mark = Some(Box::new(self.journal.mark_reply()));
         }
-        Post::new(self.sender_name(), message, body.into_vec(), self.site.now_ms())
+        let post = Post::new(self.sender_name(), message, body.into_vec(), self.site.now_ms());
+        Post { trace: StoredTrace::current(), ..post }
             .followed_by(then)
             .at_level(self.site.store().level())
     }

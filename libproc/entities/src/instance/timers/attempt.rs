@@ -9,11 +9,13 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use libproc::prelude::*;
+use libproc::trace::TraceContext;
 use serde_bytes::ByteBuf;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::forms::key::escape;
+use crate::forms::trace::StoredTrace;
 use crate::node::meters::Meter;
 use crate::routing::error::EntityError;
 use crate::routing::protocol::{FromWorker, Hosting, Progress, ToWorker, Work, host_id};
@@ -45,6 +47,7 @@ pub struct Attempt {
     pub(crate) node: Node,
     /// The id of its worker, and the way to its entity. `None`: it runs on the entity's host.
     pub(crate) worker: Option<(Arc<str>, Arc<Router>)>,
+    pub(crate) trace: StoredTrace,
 }
 
 /// The encoded result of an attempt, or the text of its error.
@@ -104,6 +107,11 @@ impl Conditions {
 }
 
 impl Attempt {
+    /// Returns the trace of the method that has started the step.
+    pub fn trace(&self) -> Option<TraceContext> {
+        self.trace.context()
+    }
+
     /// Runs the attempt. A panic and the time limit are errors like any other.
     pub async fn run_within(self, prepared: PreparedStep, limit: Duration) -> StepOutcome {
         let running = AssertUnwindSafe(async { prepared?(self).await }).catch_unwind();

@@ -11,6 +11,7 @@ use libproc::prelude::*;
 
 use crate::forms::order::{Order, RELEASE};
 use crate::forms::timer_mark::TimerMark;
+use crate::forms::trace::StoredTrace;
 use crate::forms::work::StoredWork;
 use crate::instance::calls::Stashed;
 use crate::instance::entity::Entity;
@@ -245,7 +246,7 @@ impl<A: Entity> Shell<A> {
     /// Runs the remaining timers of the batch, and then its calls. If the entity ends first, the callers repeat these
     /// for its next instance.
     pub(crate) fn run_batch(&mut self, ctx: &mut Context<Self>) {
-        let mut methods = 0;
+        let (mut methods, _trace) = (0, StoredTrace::NONE.enter());
         while !self.inner.has_queued_reminder()
             && !self.inner.must_await_write(ctx)
             && let Some(batch) = self.inner.schedule.alarm.batch()
@@ -381,6 +382,7 @@ impl<A: Entity> Shell<A> {
         let inner = &mut self.inner;
         let Some(work) = inner.journal.whole_work(name) else { return true };
         let Some(call) = work.call() else { return true };
+        let _trace = call.trace.enter();
         // No write begins before the method has returned, and its failure does not undo this.
         inner.journal.set_action(name, None);
         let mut post = inner.new_post(call.message.clone(), call.body.clone(), call.then.clone());

@@ -68,6 +68,7 @@ impl<A: Entity> Scope<'_, A> {
                     inner.journal.whole_work(name)
                 {
                     inner.journal.set_work(name, None);
+                    let _trace = call.trace.enter();
                     inner.send((kind, &key), call.message, call.body, call.then);
                 }
             }
@@ -104,11 +105,14 @@ impl<A: Entity> Scope<'_, A> {
     fn begin_attempt(&mut self, name: &str, earlier: u32, permit: Option<Permit>) {
         let inner = &mut *self.inner;
         let Some(StoredWork::Step {
-            idempotency_key, call: Call { message, body, then, .. }, ..
+            idempotency_key,
+            call: Call { message, body, then, trace, .. },
+            ..
         }) = inner.journal.whole_work(name)
         else {
             return;
         };
+        let _trace = trace.enter();
         let (number, options, store) =
             (earlier.saturating_add(1), options_of::<A>(&message), inner.site.store());
         // With the pause, a step that ends its host runs ever less often.
@@ -136,6 +140,7 @@ impl<A: Entity> Scope<'_, A> {
             context: inner.site.program().context.clone(),
             node: self.ctx.node().clone(),
             worker: None,
+            trace: trace.clone(),
         };
         // Such an attempt has left no error of its own.
         let was_cut_off = earlier >= CUT_OFF_MAX && inner.site.taken_over_ms().is_some();
@@ -144,6 +149,7 @@ impl<A: Entity> Scope<'_, A> {
         let running = attempt.run(A::prepare_step(&message, &body), conditions);
         let (name, began) = (name.to_owned(), Instant::now());
         self.defer(OptionFuture::from(noted).then(|_| running), move |_, outcome, scope| {
+            let _trace = trace.enter();
             scope.inner.activity.end_attempt(&idempotency_key);
             let error =
                 outcome.as_ref().map_or(Some("it was cancelled, or its host has stopped"), |it| {

@@ -30,7 +30,7 @@ impl<A: Entity> Inner<A> {
             body,
             None,
         );
-        self.journal.set_action(name, Some((timer, Delay::new(due_ms, 0))));
+        self.journal.set_action(name, Some((timer.traced(), Delay::new(due_ms, 0))));
     }
 
     /// Marks the task with this stored name as stopped. No effect on other work.
@@ -54,7 +54,10 @@ impl<A: Entity> Inner<A> {
     fn note_status(&mut self, ReportStatus { id, status, time_ms, .. }: ReportStatus) -> bool {
         let Some(name) = self.name_of_task(&id) else { return true };
         let mut task = self.journal.whole_work(&name);
-        let Some(StoredWork::Task { watch: Some(watch), .. }) = &mut task else { return true };
+        let Some(StoredWork::Task { watch: Some(watch), call, .. }) = &mut task else {
+            return true;
+        };
+        let _trace = call.trace.enter();
         if watch.is_late(time_ms) {
             return false;
         }
@@ -72,6 +75,7 @@ impl<A: Entity> Inner<A> {
         let Some(StoredWork::Task { since, attempt, on_start, call, .. }) = &mut task else {
             return;
         };
+        let _trace = call.trace.enter();
         let begun = begun.filter(|begun| begun.number > self.journal.attempts_of(&name));
         let (now_ms, on_start, then) = (self.site.now_ms(), on_start.clone(), call.then.clone());
         if exit.is_some() {

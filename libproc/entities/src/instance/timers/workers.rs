@@ -9,6 +9,7 @@ use libproc::prelude::*;
 use serde_bytes::ByteBuf;
 
 use crate::forms::task::entry_name;
+use crate::forms::trace::StoredTrace;
 use crate::forms::work::{Call, StepState, StoredWork};
 use crate::instance::entity::Entity;
 use crate::instance::scope::Scope;
@@ -50,11 +51,12 @@ impl<A: Entity> Scope<'_, A> {
 
     /// Ends the attempt of a worker.
     fn unassign(&mut self, name: &str, attempt: u32, outcome: StepOutcome, took: Duration) {
-        let Some(StoredWork::Step { call: Call { message, then, .. }, .. }) =
+        let Some(StoredWork::Step { call: Call { message, then, trace, .. }, .. }) =
             self.inner.journal.whole_work(name)
         else {
             return;
         };
+        let _trace = trace.enter();
         let (step, site) = (options_of::<A>(&message).name, &self.inner.site);
         if let Some(meter) = site.store().meters.of(self.ctx.node(), A::KIND, step) {
             meter.record(took, outcome.is_err());
@@ -80,12 +82,14 @@ impl<A: Entity> Scope<'_, A> {
                     let attempt = inner.journal.attempts_of(&name).saturating_add(1);
                     inner.assign(&name, worker, attempt);
                 }
-                let body = inner.journal.whole_work(&name)?.call()?.body.clone();
-                Some(ToWorker::Assigned { attempt: inner.journal.attempts_of(&name), body })
+                let Call { body, trace, .. } = inner.journal.whole_work(&name)?.call()?.clone();
+                Some(ToWorker::Assigned { attempt: inner.journal.attempts_of(&name), body, trace })
             }
-            FromWorker::Check { attempt } => {
-                (current? == attempt).then(|| ToWorker::Assigned { attempt, body: ByteBuf::new() })
-            }
+            FromWorker::Check { attempt } => (current? == attempt).then(|| ToWorker::Assigned {
+                attempt,
+                body: ByteBuf::new(),
+                trace: StoredTrace::NONE,
+            }),
             FromWorker::Finish { attempt, outcome, took } => {
                 if current? == attempt {
                     self.unassign(&name, attempt, outcome.map(ByteBuf::into_vec), took);
