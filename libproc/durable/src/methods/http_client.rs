@@ -100,7 +100,10 @@ impl HttpClient {
         Ok(request)
     }
 
-    async fn send(&self, request: Builder, body: Bytes) -> Result<Response> {
+    async fn send(&self, mut request: Builder, body: Bytes) -> Result<Response> {
+        if let Some(trace) = libproc::trace::outgoing() {
+            request = request.header("traceparent", trace.to_string());
+        }
         let invalid = |error| {
             Failure::bad_request(format!("the token or a key cannot be sent over HTTP: {error}"))
         };

@@ -28,6 +28,7 @@ mod socket;
 mod stalls;
 #[cfg(test)]
 mod tests;
+mod traces;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

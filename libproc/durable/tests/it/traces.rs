@@ -262,11 +262,12 @@ fn client_text_is_escaped_in_the_log_and_intact_in_the_history() {
     };
     let (trace, id) = (context(7).unwrap().to_string(), format!(" trace_id={:032x}", 7));
     send(&at, "POST /probe/a%20%0Aforged/repeat", &[&trace], &json!({"text": text}).to_string());
-    assert_contains!(logged("received"), escaped, &id);
-    assert_contains!(logged("panicked at"), escaped, &id);
+    for line in ["received", "panicked at"].map(logged) {
+        assert_contains!(line, escaped, &id);
+    }
     assert_contains!(logged("entity exited unexpectedly"), escaped);
     send(&at, "POST /probe/a%20%0Aforged/print", &[], "");
-    assert_contains!(logged("printed"), r"a \nforged", r"printed\rforged");
+    assert_contains!(logged("printed"), r"probe/a \nforged: printed\rforged");
 
     let history = send(&at, "GET /_tepui/entities/history?kind=probe&key=b", &[], "");
     let entry = &serde_json::from_str::<serde_json::Value>(&history).unwrap()["entries"][0];

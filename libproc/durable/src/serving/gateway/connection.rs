@@ -22,6 +22,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use libproc::trace;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -248,7 +249,8 @@ impl Connection {
         let is_withheld = head.headers.contains_key(header::EXPECT);
         self.has_unread_input.set(!body.is_end_stream());
         let mut body = Some(body);
-        let answer = self.answer(head, &mut body).await;
+        let context = super::traces::of(&head.headers);
+        let answer = trace::within(context, pin!(self.answer(head, &mut body))).await;
         calls::release_reply(); // the socket counts the response
         let mut response = answer.and_then(|it| self.admit_whole(it, may_repeat)).into_response();
         if let Some(body) = body.as_mut().filter(|_| self.has_unread_input.get()) {

@@ -1,5 +1,6 @@
 //! A gateway without a port, for tests: sockets do not work with a simulated clock.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -7,10 +8,11 @@ use axum_core::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use hyper::Request;
 use hyper::header::{HOST, HeaderValue};
+use libproc::trace;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 
-use super::{Gateway, Served};
+use super::{Gateway, Served, traces};
 use crate::methods::failure::Failure;
 use crate::methods::http_client::Transport;
 
@@ -24,9 +26,10 @@ pub(crate) fn transport(served: Served) -> Transport {
             let (gateway, (mut head, body)) = (gateway.clone(), request.into_parts());
             head.headers.insert(HOST, HeaderValue::from_static("localhost"));
             spawn_local(async move {
+                let response = pin!(async { gateway.answer(gateway.route(&head)?, body).await });
                 tokio::select! {
                     biased;
-                    response = async { gateway.answer(gateway.route(&head)?, body).await } => {
+                    response = trace::within(traces::of(&head.headers), response) => {
                         drop(answer.send(response.into_response()));
                     }
                     () = answer.closed() => {}
