@@ -1,6 +1,14 @@
 //! Describes the public methods of a program in OpenAPI 3.1.
 
+mod components;
+mod parameters;
+mod portable;
+mod strict;
+#[cfg(test)]
+mod tests;
+
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use entities::__private::Method;
@@ -10,11 +18,12 @@ use serde_json::{Map, Value, json};
 
 use crate::methods::reply::is_unwrapped;
 use crate::serving::entity_kinds::EntityKinds;
+use components::{Components, SCHEMAS, pascal_case, referent, unused};
 
-/// Beginning of the references to schemas.
-const SCHEMAS: &str = "#/components/schemas/";
-/// The types of the arguments that a query has without JSON.
-const PLAIN: [&str; 4] = ["string", "integer", "number", "boolean"];
+/// Describes the reply of a method that returns a promise. The status 202 is not declared as a response, because
+/// generators would add its body to the type of the reply, also for the clients that never receive it.
+const PROMISED: &str = "The result of the promise. With the header `Prefer: wait=25`, the status is 202 if there is \
+    no result after 25 seconds: then repeat the call with the same `request` or Idempotency-Key";
 
 /// Returns the schema of a type. `None`: the type does not implement `JsonSchema`.
 pub type Described = Option<fn(&mut SchemaGenerator) -> Schema>;
@@ -85,27 +94,69 @@ impl Direction {
     }
 
     fn schema(&mut self, described: Described, what: std::fmt::Arguments<'_>) -> Value {
-        described.map(|schema| schema(&mut self.generator).to_value()).unwrap_or_else(|| {
+        let Some(describe) = described else {
             let advice = "derive `JsonSchema` for its type, and do not use `serde(with)`";
             self.warnings.push(format!("{what} is described as any value: {advice}"));
-            json!({})
-        })
+            return json!({});
+        };
+        let schema = describe(&mut self.generator).to_value();
+        self.adapt(schema)
+    }
+
+    fn adapt(&self, mut schema: Value) -> Value {
+        portable::simplify(&mut schema, self.generator.definitions());
+        if self.generator.contract().is_deserialize() {
+            strict::restrict(&mut schema);
+        }
+        schema
+    }
+
+    fn components(&self) -> Components {
+        let all = self.generator.definitions().clone().into_iter();
+        all.map(|(name, schema)| (name, self.adapt(schema))).collect()
     }
 }
 
+/// Returns the schemas of both directions, and points the references in `paths` at them.
+fn join(requests: &Direction, responses: &Direction, paths: &mut Value) -> Components {
+    let (mut all, mut suffixes) = (responses.components(), BTreeMap::new());
+    for (name, schema) in requests.components() {
+        let unique = unused(&format!("{name}Input"), all.keys());
+        suffixes.insert(name.clone(), unique[name.len()..].to_owned());
+        all.insert(unique, schema);
+    }
+    all.values_mut().chain([&mut *paths]).for_each(|value| rename(value, &suffixes));
+    portable::name_classes(&mut all);
+    portable::retitle_response(&mut all, paths);
+    all
+}
+
 /// Points the references to the schemas of requests at their names in the document.
-fn rename(value: &mut Value) {
+fn rename(value: &mut Value, suffixes: &BTreeMap<String, String>) {
+    if let Some(encoded) = value["$ref"].as_str().and_then(|it| it.strip_prefix("#/requests/"))
+        && let Some(suffix) = referent(value).and_then(|name| suffixes.get(&name))
+    {
+        value["$ref"] = format!("{SCHEMAS}{encoded}{suffix}").into();
+    }
     match value {
-        Value::Object(fields) => {
-            if let Some(Value::String(path)) = fields.get_mut("$ref")
-                && let Some(name) = path.strip_prefix("#/requests/")
-            {
-                *path = format!("{SCHEMAS}{name}Input");
-            }
-            fields.values_mut().for_each(rename);
-        }
-        Value::Array(values) => values.iter_mut().for_each(rename),
+        Value::Object(fields) => fields.values_mut().for_each(|it| rename(it, suffixes)),
+        Value::Array(values) => values.iter_mut().for_each(|it| rename(it, suffixes)),
         _ => {}
+    }
+}
+
+/// Numbers the operations whose ids are taken, as with `User::session_count` and `UserSession::count`.
+fn number_duplicates(paths: &mut Map<String, Value>) {
+    let operations = paths.values_mut().filter_map(Value::as_object_mut).flat_map(Map::values_mut);
+    let ids = Vec::from_iter(operations.map(|it| &mut it["operationId"]));
+    let mut taken = Vec::from_iter(ids.iter().filter_map(|id| id.as_str()).map(pascal_case));
+    for (index, id) in ids.into_iter().enumerate() {
+        if let Value::String(id) = id
+            && taken[..index].contains(&taken[index])
+        {
+            *id = unused(id, &taken);
+            taken.push(id.clone());
+        }
     }
 }
 
@@ -121,18 +172,13 @@ fn content(description: &str, media_type: &str, schema: Value) -> Value {
     json!({"description": description, "content": {media_type: {"schema": schema}}})
 }
 
-fn parameter(name: &str, place: &str, description: &str) -> Value {
-    let schema = json!({"type": "string"});
-    json!({"name": name, "in": place, "required": place == "path", "description": description, "schema": schema})
-}
-
 fn object(fields: Value) -> Value {
     let names: Vec<&String> = fields.as_object().into_iter().flat_map(Map::keys).collect();
     json!({"type": "object", "required": names, "properties": fields})
 }
 
 fn operation(
-    kind: &str,
+    (kind, single): (&str, Option<&str>),
     method: Method,
     described: &Operation,
     requests: &mut Direction,
@@ -154,29 +200,16 @@ fn operation(
     });
     let arguments =
         described.arguments.iter().map(|Argument { name: argument, schema, is_optional }| {
+            let may_be_missing = *is_optional || schema.is_none();
             let schema =
                 requests.schema(*schema, format_args!("the argument `{argument}` of {name}"));
-            (*argument, !is_optional && !is_nullable(&schema) && schema != json!({}), schema)
+            (*argument, !may_be_missing && !is_nullable(&schema), schema)
         });
-    let (arguments, mut parameters) =
-        (Vec::from_iter(arguments), vec![parameter("key", "path", "Key of the entity")]);
+    let (arguments, mut parameters) = (Vec::from_iter(arguments), vec![parameters::key(single)]);
     if method.is_subscription {
-        parameters.push(parameter(
-            "Last-Event-ID",
-            "header",
-            "Position after which the stored events are sent first",
-        ));
-        parameters.extend(arguments.into_iter().map(|(name, is_required, schema)| {
-            let is_plain = PLAIN.iter().any(|it| schema["type"] == *it || schema["type"][0] == *it);
-            match is_plain {
-                true => {
-                    json!({"name": name, "in": "query", "required": is_required, "schema": schema})
-                }
-                false => json!({
-                    "name": name, "in": "query", "required": is_required,
-                    "content": {"application/json": {"schema": schema}},
-                }),
-            }
+        parameters.push(parameters::position());
+        parameters.extend(arguments.iter().map(|(name, is_required, schema)| {
+            parameters::argument(name, *is_required, schema, requests.generator.definitions())
         }));
         let event = responses.schema(described.event, format_args!("an event of {kind}"));
         let updates = json!({"oneOf": [
@@ -190,16 +223,7 @@ fn operation(
             content("The updates of the subscription", "text/event-stream", updates);
     } else {
         if !method.is_read {
-            parameters.push(parameter(
-                "Idempotency-Key",
-                "header",
-                "Calls with the same key take effect once",
-            ));
-            parameters.push(parameter(
-                "request",
-                "query",
-                "Like Idempotency-Key, for two minutes: MILLISECONDS-RANDOM",
-            ));
+            parameters.extend(parameters::request_ids());
         }
         if !arguments.is_empty() {
             let required: Vec<&str> = arguments
@@ -215,7 +239,8 @@ fn operation(
             operation["requestBody"] = content("The arguments", "application/json", body);
             operation["requestBody"]["required"] = true.into();
         }
-        operation["responses"]["200"] = content("The reply", "application/json", value);
+        let description = if method.promised.is_some() { PROMISED } else { "The reply" };
+        operation["responses"]["200"] = content(description, "application/json", value);
     }
     operation["parameters"] = parameters.into();
     if method.is_anonymous {
@@ -245,28 +270,23 @@ pub(crate) fn document(name: &str, kinds: &EntityKinds) -> (Value, Vec<String>) 
                 continue;
             };
             let verb = if method.is_subscription { "get" } else { "post" };
-            let operation = operation(kind.name, *method, described, &mut requests, &mut responses);
+            let entity = (kind.name, kind.single.as_deref());
+            let operation = operation(entity, *method, described, &mut requests, &mut responses);
             paths.insert(
                 format!("/{}/{{key}}/{}", kind.name, method.name),
                 json!({verb: operation}),
             );
         }
     }
-    let mut schemas = responses.generator.take_definitions(true);
+    number_duplicates(&mut paths);
+    let mut paths = Value::Object(paths);
+    let schemas = join(&requests, &responses, &mut paths);
     let mut warnings = [requests.warnings, responses.warnings].concat();
-    for (name, schema) in requests.generator.take_definitions(true) {
-        if schemas.insert(format!("{name}Input"), schema).is_some() {
-            warnings.push(format!(
-                "two schemas have the name {name}Input: rename one with `#[schemars(rename = …)]`"
-            ));
-        }
-    }
     warnings.dedup();
-    let mut document = json!({
+    let document = json!({
         "openapi": "3.1.0", "info": {"title": name, "version": "1"}, "paths": paths, "security": [{"token": []}, {}],
         "components": {"schemas": schemas, "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}}},
     });
-    rename(&mut document);
     (document, warnings)
 }
 

@@ -14,6 +14,7 @@
 mod chronos;
 mod compose;
 mod dpark;
+mod echo_types;
 mod golang;
 mod marathon;
 mod mesoshttp;

@@ -6,7 +6,7 @@ use super::python::PythonClient;
 use super::run;
 use crate::support::Cluster;
 
-const GENERATOR: PythonClient = PythonClient {
+pub(super) const GENERATOR: PythonClient = PythonClient {
     name: "openapi-python-client-0.29.1",
     pythons: &["3.11", "3.12", "3.13", "3.14"],
     tools: &[],

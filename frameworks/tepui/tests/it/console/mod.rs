@@ -34,7 +34,7 @@ fn install() -> Result<PathBuf, String> {
 }
 
 /// Returns a directory with the files of `ours`, and the packages that its `package.json` lists.
-fn install_packages(name: &str, ours: &Path) -> Result<PathBuf, String> {
+pub(crate) fn install_packages(name: &str, ours: &Path) -> Result<PathBuf, String> {
     program("node").and_then(|()| program("npm"))?;
     let wanted =
         fs::read_to_string(ours.join("package.json")).map_err(|error| error.to_string())?;
@@ -66,12 +66,12 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Returns the root of the repository.
-fn repository() -> PathBuf {
+pub(crate) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// Runs a command that must succeed, and returns its output.
-fn check(command: Command) -> String {
+pub(crate) fn check(command: Command) -> String {
     let done = finish_within(command, 3 * test_rig::PATIENCE); // it may compile
     assert_eq!(done.code, Some(0), "{}{}", done.text(), done.stderr);
     done.text()

@@ -1,11 +1,14 @@
-//! Finds the arguments of a method for the form on the page: decodes its message from no data, and notes what serde
-//! asks for.
+//! Finds the arguments of a method, and adapts the input of clients to their types. To learn a type, it decodes the
+//! method's message from incomplete data, and notes what serde asks for.
 
 use std::cell::Cell;
 
 use serde::de::value::{Error, MapDeserializer};
-use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
+use serde::de::{
+    DeserializeOwned, Deserializer, Error as _, IgnoredAny, IntoDeserializer, Visitor,
+};
 use serde::{Serialize, forward_to_deserialize_any};
+use serde_json::Value;
 
 /// How the form reads the input for an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -23,16 +26,54 @@ pub(super) struct Argument {
     input: Input,
 }
 
-impl Argument {
-    /// Returns true if this is the argument `name`, and a string.
-    pub(super) fn is_text(&self, name: &str) -> bool {
-        self.name == name && self.input == Input::Text
+/// Returns the JSON for the text of the argument `name` in a query, where strings need no quotes.
+pub(super) fn json_of<M: DeserializeOwned>(known: &[Argument], name: &str, text: String) -> String {
+    let quoted = Value::from(text.as_str()).to_string();
+    let input = known.iter().find(|it| it.name == name).map(|it| it.input);
+    if input == Some(Input::Text) || serde_json::from_str::<IgnoredAny>(&text).is_err() {
+        return quoted;
     }
+    // The decoder reaches the end of the unfinished object only if it has accepted the value.
+    let fits = |json: &String| {
+        let unfinished = format!("{{{}:{json} ", Value::from(name));
+        serde_json::from_slice::<M>(unfinished.as_bytes()).is_err_and(|error| error.is_eof())
+    };
+    if fits(&text) {
+        return text;
+    }
+    // A type that wraps a string can have a value such as `12`.
+    let whole = without_zero_fractions(text.as_bytes()).and_then(|it| String::from_utf8(it).ok());
+    [quoted].into_iter().chain(whole).find(fits).unwrap_or(text)
+}
 
-    /// Returns true if this is the argument `name`, and neither a string nor a number nor a boolean.
-    pub(super) fn is_other(&self, name: &str) -> bool {
-        self.name == name && self.input == Input::Json
+/// Rewrites numbers such as `619.0` as `619`. They are integers in JSON Schema, but not for serde. `None`: the JSON
+/// has no such number.
+pub(super) fn without_zero_fractions(json: &[u8]) -> Option<Vec<u8>> {
+    let (mut rewritten, mut copied, mut at, mut is_in_string) = (Vec::new(), 0, 0, false);
+    while let Some(byte) = json.get(at) {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => at += 1,
+            b'0'..=b'9' if !is_in_string => {
+                let length =
+                    json[at..].iter().take_while(|it| b"0123456789.eE+-".contains(it)).count();
+                let digits = json[at..].iter().take_while(|it| it.is_ascii_digit()).count();
+                if let [b'.', b'0', rest @ ..] = &json[at + digits..at + length]
+                    && rest.iter().all(|it| *it == b'0')
+                {
+                    rewritten.extend_from_slice(&json[copied..at + digits]);
+                    copied = at + length;
+                }
+                at += length - 1;
+            }
+            _ => {}
+        }
+        at += 1;
     }
+    (copied > 0).then(|| {
+        rewritten.extend_from_slice(&json[copied..]);
+        rewritten
+    })
 }
 
 /// Returns the fields of a message, with their aliases. `None`: it is not decoded as a struct.
@@ -139,6 +180,39 @@ mod tests {
         amount: Option<u64>,
         is_urgent: bool,
         lines: Vec<String>,
+    }
+
+    #[test]
+    fn only_zero_fractions_of_numbers_are_removed() {
+        let json = br#"[619.0,-2.000,"\\",9007199254740993.0,"\" 1.0",0.5]"#;
+        let expected = br#"[619,-2,"\\",9007199254740993,"\" 1.0",0.5]"#;
+        assert_eq!(without_zero_fractions(json).unwrap(), expected);
+        for kept in ["1", "1.", ".0", "1.01", "1.0e3", "1.5.0", "1e1.0", r#""1.0""#, "\\"] {
+            assert_eq!(without_zero_fractions(kept.as_bytes()), None, "{kept}");
+        }
+    }
+
+    #[test]
+    fn each_argument_of_a_query_is_quoted_only_if_its_type_needs_it() {
+        #[derive(serde::Deserialize, Serialize)]
+        struct Id(String);
+        #[derive(serde::Deserialize, Serialize)]
+        struct Join {
+            id: Option<Id>,
+            seats: Vec<u8>,
+        }
+        for (name, text, expected) in [
+            ("id", "12", r#""12""#),
+            ("id", "12.0", r#""12.0""#),
+            ("id", "[1]", r#""[1]""#),
+            ("id", r#""ada""#, r#""ada""#),
+            ("id", "null", "null"),
+            ("seats", "[1]", "[1]"),
+            ("seats", "[1.0]", "[1]"),
+            ("seats", "[256]", "[256]"),
+        ] {
+            assert_eq!(json_of::<Join>(&of::<Join>().unwrap(), name, text.to_owned()), expected);
+        }
     }
 
     #[test]

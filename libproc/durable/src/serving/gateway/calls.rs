@@ -146,8 +146,8 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                     expected.admit().await?;
                     let (message, json) = match format {
                         Format::Json => {
-                            let json = object(method.name, body)?;
-                            (parse::<M>(method.name, &json)?, Some(json))
+                            let (message, json) = parse_body::<M>(method.name, body)?;
+                            (message, Some(json))
                         }
                         Format::Encoded => (decode::<M>(method.name, &body)?, None),
                     };
@@ -195,10 +195,8 @@ async fn subscribe<A: Entity, M: Wire>(
         }
         _ => (after, query),
     };
-    let message = |quotes_all| parse::<M>(method.name, &query::object::<M>(&query, quotes_all)?);
     let message = match format {
-        // A type that wraps a string can have a value such as `12`.
-        Format::Json => message(false).or_else(|failure| message(true).map_err(|_| failure))?,
+        Format::Json => parse::<M>(method.name, &query::object::<M>(&query)?)?,
         Format::Encoded => decode(method.name, &encoded::from_text(&query).unwrap_or_default())?,
     };
     let snapshot = move |reply| match format {
@@ -238,6 +236,18 @@ fn object(name: &str, body: Bytes) -> Result<Bytes, Failure> {
         _ => Err(Failure::bad_request(format!(
             "invalid {name}: the body must be a JSON object with its fields"
         ))),
+    }
+}
+
+/// Returns the message in the body of a call, and the JSON from which another host can decode it.
+fn parse_body<M: Wire>(name: &str, body: Bytes) -> Result<(M, Bytes), Failure> {
+    let json = object(name, body)?;
+    match parse(name, &json) {
+        Ok(message) => Ok((message, json)),
+        Err(failure) => {
+            let json = arguments::without_zero_fractions(&json).ok_or(failure)?;
+            Ok((parse(name, &json)?, json.into()))
+        }
     }
 }
 

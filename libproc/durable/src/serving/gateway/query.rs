@@ -3,7 +3,6 @@
 use entities::RequestId;
 use libproc::Wire;
 use percent_encoding::percent_decode_str;
-use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::arguments;
@@ -45,9 +44,8 @@ pub(super) fn unexpected() -> Failure {
     )
 }
 
-/// Returns the arguments in a query as a JSON object. `quotes_all`: values that are neither numbers nor booleans by
-/// their type count as text, also if they are valid JSON.
-pub(super) fn object<M: Wire>(query: &str, quotes_all: bool) -> Result<Vec<u8>> {
+/// Returns the arguments in a query as a JSON object.
+pub(super) fn object<M: Wire>(query: &str) -> Result<Vec<u8>> {
     let decode = |part: &str| {
         let text = percent_decode_str(&part.replace('+', " ")).decode_utf8().map(String::from);
         text.map_err(|_| {
@@ -58,10 +56,7 @@ pub(super) fn object<M: Wire>(query: &str, quotes_all: bool) -> Result<Vec<u8>> 
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let (name, value) = (decode(name)?, decode(value)?);
-        // The name of a variant needs no quotes.
-        let is_json = serde_json::from_str::<IgnoredAny>(&value).is_ok()
-            && !known.iter().any(|it| it.is_text(&name) || quotes_all && it.is_other(&name));
-        let value = if is_json { value } else { Value::from(value).to_string() };
+        let value = arguments::json_of::<M>(&known, &name, value);
         fields.push(format!("{}:{value}", Value::from(name)));
     }
     Ok(format!("{{{}}}", fields.join(",")).into_bytes())
@@ -75,7 +70,7 @@ mod tests {
 
     #[test]
     fn text_stays_text_and_other_arguments_are_json() {
-        let json = |query| String::from_utf8(object::<Join>(query, false).unwrap()).unwrap();
+        let json = |query| String::from_utf8(object::<Join>(query).unwrap()).unwrap();
         assert_eq!(json("name=12&age=12&tags=%5B1%5D"), r#"{"name":"12","age":12,"tags":[1]}"#);
         assert_eq!(
             json("name=a+%22b%22&tags=1,%22x%22:2&"),
