@@ -176,7 +176,7 @@ impl<A: Entity> Entities<A> {
     }
 
     /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node.
-    /// It is repeated if it only reads, or has an id. `on_pending` is notified every few seconds while its promise is open.
+    /// It is repeated if it only reads, or has an id. `on_pending` is notified while its promise is open.
     #[doc(hidden)]
     pub async fn ask_from_json<M: Wire + Clone>(
         &self,
