@@ -5,7 +5,7 @@ import { entities } from './entities.js';
 import { entity } from './entity.js';
 import { hosts } from './hosts.js';
 import { overview } from './overview.js';
-import { CONSOLE, Refused, hasCredentials, read, signIn } from './server.js';
+import { CONSOLE, IS_DEPLOYED, Refused, hasCredentials, read, signIn } from './server.js';
 import { tasks } from './tasks.js';
 import { versions } from './versions.js';
 import { waiting } from './waiting.js';
@@ -70,7 +70,7 @@ function signInForm({ challenge, message }) {
     replaceView(() => quiet('Loading…'));
     update();
   };
-  const which = location.pathname.startsWith('/programs/') ? 'Access token' : 'TEPUI_TOKEN, or what tepui actors token prints';
+  const which = IS_DEPLOYED ? 'Access token' : 'TEPUI_TOKEN, or what tepui actors token prints';
   return h('form.card', { onsubmit }, h('h3', {}, 'Sign in'), hasCredentials() && h('p.error', { role: 'alert' }, message),
     h('label', {}, which, token), h('button.main', {}, 'Sign in'));
 }

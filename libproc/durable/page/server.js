@@ -18,8 +18,10 @@ import { failure, show } from './elements.js';
  *   `signal` is aborted when the user leaves the view.
  */
 
-/** Name under which the console keeps its credentials, too. */
-const CREDENTIALS = 'tepui.authorization';
+/** True if a master serves the page. A proxy may have added a prefix to the path. */
+export const IS_DEPLOYED = !location.pathname.endsWith('/_tepui/');
+/** Name of the stored credentials. Deployed programs share those of the console, and others have one token each. */
+const CREDENTIALS = `tepui.authorization${IS_DEPLOYED ? '' : location.pathname}`;
 /** Address of the console, relative to the page of a deployed program. */
 export const CONSOLE = '../../../';
 
@@ -32,8 +34,11 @@ export const hasCredentials = () => sessionStorage.getItem(CREDENTIALS) !== null
 export class Refused extends Error {
   /** @param {Response} response @param {string} text */
   constructor({ status, headers }, text) {
-    const json = headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : {};
-    super(json.error ?? json.message ?? (text.trim() || `HTTP ${status}`));
+    const type = headers.get('Content-Type') ?? '';
+    const json = type.includes('json') ? JSON.parse(text) : {};
+    // Only proxies send errors as HTML.
+    const ofProxy = `The proxy ${status >= 502 ? 'has no answer from the server' : 'has refused the request'} (HTTP ${status}).`;
+    super(json.error ?? json.message ?? (type.includes('html') ? ofProxy : text.trim() || `HTTP ${status}`));
     this.status = status;
     this.challenge = headers.get('WWW-Authenticate') ?? '';
   }

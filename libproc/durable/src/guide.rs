@@ -10,7 +10,7 @@
 //! find entities, [`clients`] in other programs, [`tasks`] to run commands, and [`workers`] to compute on
 //! other machines. [`endings`] compares how each kind of work ends.
 //!
-//! Then: [`values`], [`testing`], [`running`], [`traces`], [`upgrades`] and [`postgres`].
+//! Then: [`values`], [`testing`], [`running`], [`proxies`], [`traces`], [`upgrades`] and [`postgres`].
 //!
 //! # Pages in the repository
 //! These pages are not part of this reference:
@@ -44,6 +44,9 @@ pub mod posts {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("guide/links.txt"))]
 #[doc = include_str!("guide/promises.md")]
 pub mod promises {}
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("guide/links.txt"))]
+#[doc = include_str!("guide/proxies.md")]
+pub mod proxies {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("guide/links.txt"))]
 #[doc = include_str!("guide/routes.md")]
 pub mod routes {}

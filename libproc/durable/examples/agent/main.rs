@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Its page calls the methods directly, which works without a token on `localhost`. The chat shows how routes do that.
-//! `typescript/main.ts` calls them with a generated client.
+//! Behind a proxy, pass `--allow-proxy`. `typescript/main.ts` calls the methods with a generated client.
 #![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 
 mod conversation;

@@ -68,14 +68,18 @@ async function apply(update) {
 /** Updates and sent lines each wait for the earlier ones. */
 let [applied, sent] = [Promise.resolve(), Promise.resolve()];
 
-function connect() {
-  const source = new EventSource(`${room}/live/${encodeURIComponent(name)}`);
+/** @param {string} position Id of the last event that the page has received, or empty. */
+function connect(position) {
+  const source = new EventSource(`${room}/live/${encodeURIComponent(name)}?last_event_id=${encodeURIComponent(position)}`);
   source.onopen = () => { element('status').textContent = ''; };
-  source.onmessage = ({ data }) => { applied = applied.then(() => apply(JSON.parse(data))); };
+  source.onmessage = ({ data, lastEventId }) => {
+    position = lastEventId || position;
+    applied = applied.then(() => apply(JSON.parse(data)));
+  };
   source.onerror = () => {
     element('status').textContent = 'Connecting…';
     // The browser reconnects by itself, unless a proxy has answered with an error.
-    if (source.readyState === EventSource.CLOSED) setTimeout(connect, 1000);
+    if (source.readyState === EventSource.CLOSED) setTimeout(() => connect(position), 1000);
   };
 }
 
@@ -88,4 +92,4 @@ element('say').onsubmit = (event) => {
     await request(`${room}/lines/${id}`, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
   });
 };
-connect();
+connect('');

@@ -7,6 +7,8 @@
 //! It has no login: a real one would take the name of a user from a session.
 #![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 
+mod socket;
+
 use std::collections::BTreeMap;
 
 use axum::extract::{Json, Path, State};
@@ -96,6 +98,7 @@ fn main() -> durable::Result {
         .route("/", get(Html(include_str!("index.html"))))
         .route("/chat.js", get(([(CONTENT_TYPE, "text/javascript")], include_str!("chat.js"))))
         .route("/rooms/{room}/live/{name}", get(live))
+        .route("/rooms/{room}/socket/{name}", get(socket::accept))
         .route("/rooms/{room}/lines", get(history))
         .route("/rooms/{room}/lines/{id}", post(say));
     App::new("chat").entity::<Room>().routes(|client| router.with_state(client)).serve()

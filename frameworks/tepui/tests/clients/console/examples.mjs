@@ -9,10 +9,10 @@ const MARKUP = '<img src=x onerror=document.title=1>';
 const HISTORY = 200;
 
 /** @param {Page} tab @param {string} selector @returns {Promise<string[]>} */
-const texts = (tab, selector) => tab.$$eval(selector, (all) => all.map(({ textContent }) => textContent));
+export const texts = (tab, selector) => tab.$$eval(selector, (all) => all.map(({ textContent }) => textContent));
 
 /** Waits until an element has exactly this text. @param {Page} tab @param {string} selector @param {string} text */
-async function shows(tab, selector, text) {
+export async function shows(tab, selector, text) {
   const has = (selector, text) => [...document.querySelectorAll(selector)].some((one) => one.textContent === text);
   await tab.waitForFunction(has, { polling: 'mutation' }, selector, text).catch(async (cause) => {
     throw new Error(`${selector} is not "${text}" in ${await tab.evaluate(() => document.body.innerText)}`, { cause });

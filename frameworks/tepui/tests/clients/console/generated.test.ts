@@ -56,6 +56,27 @@ test('a call whose responses are lost takes effect once', async () => {
   assert.deepEqual((await agentLines(agent)).data, ['hi', answerTo('hi')]);
 });
 
+test('a call is repeated while its promise is open', async () => {
+  const statuses: number[] = [];
+  const agent = conversation('open', async (url, init) => {
+    const headers = new Headers(init?.headers);
+    assert.equal(headers.get('Prefer'), 'wait=25');
+    if (!statuses.length) headers.set('Prefer', 'wait=5');
+    const response = await fetch(url, { ...init, headers });
+    if (statuses.push(response.status) === 1) await agentCancel(conversation('open'));
+    return response;
+  });
+  const { error } = await agentAsk({ ...agent, body: { prompt: 'count sheep' } });
+  assert.deepEqual([statuses, error?.details], [[202, 409], 'Cancelled']);
+});
+
+test('a key that a proxy decodes reaches its own entity or is refused', async () => {
+  const decoding: typeof fetch = (url, init) => fetch(String(url).replaceAll('%2F', '/'), init);
+  assert.deepEqual((await agentLines(conversation('team/b', decoding))).data, []);
+  assert.equal((await agentLines(conversation('./b', decoding))).response.status, 400);
+  await assert.rejects(agentLines({ ...conversation('a/../b'), throwOnError: true }), /choose another key/);
+});
+
 test('a call with a key gets no id, and a returned 503 is not repeated', async () => {
   const queries: string[] = [];
   const agent = conversation('keyed', async (url) => {
@@ -91,7 +112,7 @@ test('a subscription resumes after a clean end and after a lost connection', asy
         if (cut === 'end') stream.terminate();
         else stream.error(new TypeError('the connection was lost'));
       },
-    })));
+    })), response);
   });
   const done = new AbortController();
   const [lines, snapshots]: [string[], boolean[]] = [[], []];
@@ -106,6 +127,11 @@ test('a subscription resumes after a clean end and after a lost connection', asy
   assert.deepEqual([lines, snapshots, cuts], [['hi', answerTo('hi')], [false, true], []]);
 });
 
+test('a subscription throws if the URL returns a web page', async () => {
+  const { stream } = await agentFollow(conversation('page', () => fetch(`${process.env.AGENT}/`)));
+  await assert.rejects(stream.next(), /not a stream of events/);
+});
+
 test('a subscription throws at a final status', async () => {
   const { stream } = await agentFollow({ ...conversation('refused'), headers: { 'Last-Event-ID': 'wrong' } });
   await assert.rejects(stream.next(), { status: 400, message: /invalid position/ });
@@ -113,7 +139,8 @@ test('a subscription throws at a final status', async () => {
 
 test('a subscription throws at a failure, after the earlier updates', async () => {
   const events = 'data: 1\n\ndata: 2\n\nevent: failure\ndata: {"error":"deleted","status":410}\n\n';
-  const responses = [new Response('', { status: 503 }), new Response(events)];
+  const headers = { 'Content-Type': 'text/event-stream' };
+  const responses = [new Response('', { status: 502 }), new Response(events, { headers })];
   const { stream } = await agentFollow(conversation('deleted', async () => responses.shift() ?? Response.error()));
   for (const value of [1, 2]) {
     assert.equal((await stream.next()).value, value);

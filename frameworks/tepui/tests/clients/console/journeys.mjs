@@ -6,13 +6,18 @@ import puppeteer from 'puppeteer-core';
 import { exampleJourneys } from './examples.mjs';
 import { pretend } from './pretended.mjs';
 import { programJourneys } from './program.mjs';
+import { proxyJourneys } from './proxies.mjs';
 
 const PATIENCE = 120_000;
 const WIDE = { width: 1280, height: 900 };
 const PHONE = { width: 390, height: 844 };
 
 const [journey, address, ...words] = process.argv.slice(2);
-const browser = await puppeteer.launch({ executablePath: process.env.BROWSER, args: ['--no-sandbox', '--disable-gpu', '--no-first-run'] });
+const browser = await puppeteer.launch({
+  executablePath: process.env.BROWSER,
+  args: ['--no-sandbox', '--disable-gpu', '--no-first-run', '--disable-component-update'],
+  acceptInsecureCerts: journey === 'proxied', // its certificates are self-signed
+});
 const page = await browser.newPage();
 page.setDefaultTimeout(PATIENCE);
 await page.setViewport(WIDE);
@@ -83,6 +88,7 @@ async function picture(name, tab = page) {
 const journeys = {
   ...programJourneys({ page, base, words, sees, lacks, press, type, until, picture }),
   ...exampleJourneys({ page, base, errors, sees, press, until, picture }),
+  ...proxyJourneys({ page, base, words, errors, sees, press, type, until }),
 
   /** Finds the reason for a failure, opens a terminal next to another task, and drains a machine. */
   async night() {

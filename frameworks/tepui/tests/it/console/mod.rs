@@ -4,6 +4,7 @@
 
 mod examples;
 mod program;
+mod proxies;
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

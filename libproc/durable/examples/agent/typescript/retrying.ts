@@ -4,7 +4,9 @@
 
 /** Time for which a request is repeated after its first failure. The id of a call is valid for twice as long. */
 const REPEATING_MS = 60_000;
-/** Time within which a host answers, unless the call waits for a promise. */
+/** Seconds after which a host answers with 202 if a promise is still open. Proxies end requests that stay silent. */
+const WAIT_S = 25;
+/** Time within which a host answers. Hosts up to 0.1.7 ignore `WAIT_S`, and take longer for a promise. */
 const ANSWER_MS = 35_000;
 /** Time without any data after which a subscription reconnects. Hosts send a comment every 15 seconds. */
 const SILENCE_MS = 45_000;
@@ -28,15 +30,26 @@ export class Failure extends Error {
 /** Returns options for the generated client, in which each POST is a call and each GET is a subscription. */
 export function retrying(send: typeof fetch = fetch) {
   return {
-    fetch(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
+    async fetch(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
       const request = new Request(input, init);
-      return request.method === 'GET' ? Promise.resolve(subscribe(send, request)) : call(send, request);
+      protectKey(request);
+      return request.method === 'GET' ? subscribe(send, request) : call(send, request);
     },
     /** Without this option, the generated client would hide a final error, and reconnect forever. */
     onSseError(error: unknown): never {
       throw error;
     },
   };
+}
+
+/** Keeps a proxy that decodes and normalizes paths from passing the request to another entity or route. */
+function protectKey({ url, headers }: Request): void {
+  const key = new URL(url).pathname.split('/').at(-2) ?? '';
+  const segments = key.split(/%2F/i);
+  if (segments.includes('..')) {
+    throw new Failure(400, { error: 'the key has the segment `..`, which proxies resolve: choose another key' });
+  }
+  if (segments.length > 1) headers.set('Tepui-Key', key);
 }
 
 /** Returns true if the runtime or a proxy has failed, so that a repeat may succeed. */
@@ -55,6 +68,7 @@ async function call(send: typeof fetch, request: Request): Promise<Response> {
   if (!headers.has('Idempotency-Key') && !url.searchParams.has('request')) {
     url.searchParams.set('request', `${Date.now()}-${crypto.getRandomValues(new BigUint64Array(2)).join('')}`);
   }
+  if (!headers.has('Prefer')) headers.set('Prefer', `wait=${WAIT_S}`);
   let [until, mayHaveRun] = [Infinity, false];
   for (let failures = 0; ; failures++) {
     const began = Date.now();
@@ -62,6 +76,10 @@ async function call(send: typeof fetch, request: Request): Promise<Response> {
       // The connection can also be lost within the body.
       .then((response) => response.clone().arrayBuffer().then(() => response))
       .catch(() => null);
+    if (response?.status === 202) {
+      [until, mayHaveRun, failures] = [Infinity, true, 0];
+      continue;
+    }
     if (response && !isTransient(response)) return response;
     mayHaveRun ||= response?.status !== 503;
     // A caller waits for its promise through any number of restarts.
@@ -121,6 +139,9 @@ async function* connect(send: typeof fetch, request: Request, signal: AbortSigna
     if (isTransient(response)) return;
     if (!response.ok || !response.body) {
       throw new Failure(response.status, await inTime(response.json()).catch(() => null));
+    }
+    if (!response.headers.get('Content-Type')?.startsWith('text/event-stream')) {
+      throw new Failure(502, { error: 'the response is not a stream of events: check the URL' });
     }
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (let rest = ''; ; ) {
