@@ -28,7 +28,7 @@ const IS_HOST: &str = "MEMORY_HOST";
 /// Precedes the address that the host prints.
 const READY: &str = "ready at ";
 const MEMORY: usize = 128 << 20;
-const FILE: usize = 4 << 20;
+const FILE: usize = 2 << 20;
 const TEXT: usize = 500_000;
 /// Ends each complete response.
 const END: u8 = b'~';
@@ -179,7 +179,7 @@ async fn mixed_clients_get_whole_responses_within_the_memory() {
     let (large, small) = (format!(r#"{{"data":"{}"}}"#, text(TEXT)), r#"{"data":""}"#);
     // The number of clients, their request, and the minimum size of its response.
     let kinds = [
-        (40, "GET /files/KEY HTTP/1.1", "", FILE),
+        (60, "GET /files/KEY HTTP/1.1", "", FILE),
         (20, "POST /render HTTP/1.1", "", FILE),
         (200, "POST /files/KEY HTTP/1.1", &*large, 0),
         (100, "POST /shelf/KEY/put HTTP/1.1", &*large, 0),
@@ -196,7 +196,7 @@ async fn mixed_clients_get_whole_responses_within_the_memory() {
         let clients = kinds.iter().flat_map(|kind| std::iter::repeat_n(*kind, kind.0));
         let clients = clients.map(|(_, head, body, bytes)| {
             let head = head.replace("KEY", &random.random_range(0..50).to_string());
-            let (delay, reads) = (random.random_range(0..200), random.random_bool(0.75));
+            let (delay, reads) = (random.random_range(0..200), random.random_bool(0.8));
             async move {
                 sleep(Duration::from_millis(delay)).await;
                 let (mut stream, mut response) = (host.send(&head, body).await, Vec::new());

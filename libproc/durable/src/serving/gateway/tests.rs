@@ -386,7 +386,7 @@ fn events_have_a_last_chunk_unless_they_fail() {
             stream.write_all(format!("{line}\r\nHost: bank\r\n\r\n").as_bytes()).await?;
             stream.read_to_string(&mut response).await?;
             assert_eq!(response.split_once("\r\n\r\n").unwrap().1, expected, "{line}");
-            assert!(response.contains("x-accel-buffering: no"), "{response}");
+            assert_eq!(response.contains("x-accel-buffering: no"), line.starts_with("GET"));
         }
         host.stop().await;
         Ok(())
