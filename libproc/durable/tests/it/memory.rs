@@ -50,6 +50,10 @@ impl Shelf {
         text(FILE)
     }
 
+    pub fn sized(&self, bytes: usize) -> String {
+        text(bytes)
+    }
+
     pub fn page(&self) -> String {
         text(TEXT)
     }
@@ -79,6 +83,9 @@ fn routes() -> Router<Client> {
     let download = async |State(client): State<Client>, Path(key): Path<String>| {
         client.get::<Shelf>(key).file().await
     };
+    let sized = async |State(client): State<Client>, Path(bytes): Path<usize>| {
+        client.get::<Shelf>("a").sized(bytes).await
+    };
     let upload = async |State(client): State<Client>, Path(key): Path<String>, data: String| {
         client.get::<Shelf>(key).put(data).await
     };
@@ -105,6 +112,7 @@ fn routes() -> Router<Client> {
     };
     Router::new()
         .route("/files/{key}", get(download).post(upload))
+        .route("/sized/{bytes}", get(sized))
         .route("/render", post(async || text(FILE)))
         .route("/follow", get(follow))
         .route("/events", get(events).post(events))
@@ -213,6 +221,18 @@ async fn mixed_clients_get_whole_responses_within_the_memory() {
         println!("seed {seed}: the host has used {} MB", host.peak() >> 20);
         assert!(host.peak() < MEMORY);
     }
+}
+
+#[tokio::test]
+async fn large_replies_after_a_small_one_stay_within_the_memory() {
+    let host = Host::start();
+    let download = async |bytes: usize| {
+        let mut stream = host.send(&format!("GET /sized/{bytes} HTTP/1.1"), "").await;
+        assert!(stream.read_until(END, &mut Vec::new()).await.unwrap() > bytes);
+    };
+    download(1000).await;
+    join_all([2 * FILE; 100].map(&download)).await;
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
 #[tokio::test]

@@ -147,6 +147,9 @@ impl<A: Entity> Shell<A> {
             return Soon::Later(later);
         }
         let mut run = self.inner.begin_run(M::NAME, ctx);
+        if self.inner.is_throttled(&run) {
+            return Soon::Later(Later::failed(AskError::Busy));
+        }
         let trial = self.begin_trial(Some(M::NAME));
         let entered = {
             let _counts = CountsUnwinding(run.meter.as_deref());
@@ -188,6 +191,7 @@ fn run_once<A: On<M>, M: Wire>(
         (None, Soon::Later(_)) => Returned::default(),
     };
     result.failure = returned.error.as_deref().map(Happened::shortened);
+    result.reply_bytes = returned.reply.len();
     result.has_acted = inner.journal.has_changed();
     if A::RETURNS_PROMISE && returned.error.is_none() {
         let origin = inner.handler.take_origin();

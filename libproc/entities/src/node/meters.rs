@@ -8,14 +8,17 @@ use libproc::Node;
 use libproc::metrics::{Counter, Timer};
 use parking_lot::Mutex;
 
+use crate::node::throttle::Throttle;
+
 /// A kind, and the name of one of its messages.
 type Message = (&'static str, &'static str);
 
-/// The metrics of one message of one kind.
+/// The metrics and the throttle of one message of one kind.
 pub(crate) struct Meter {
     pub(crate) calls: Counter,
     pub(crate) failures: Counter,
     pub(crate) duration: Timer,
+    pub(crate) throttle: Throttle,
 }
 
 impl Meter {
@@ -77,6 +80,7 @@ impl Meters {
                 calls: metrics.counter("entities/calls", help[0]).ok()?,
                 failures: metrics.counter("entities/failures", help[1]).ok()?,
                 duration: metrics.timer("entities/duration", help[2]).ok()?,
+                throttle: Throttle::default(),
             }))
         };
         self.messages.lock().entry((kind, message)).or_insert_with(register).clone()
@@ -99,7 +103,7 @@ impl Meters {
     pub(crate) fn readings(&self) -> Vec<MeterReading> {
         let meters = self.messages.lock().clone();
         let read = |((kind, message), meter): (Message, Option<Arc<Meter>>)| {
-            let Meter { calls, failures, duration } = &*meter?;
+            let Meter { calls, failures, duration, .. } = &*meter?;
             let (calls, failures) = (calls.get(), failures.get());
             Some(MeterReading {
                 kind,

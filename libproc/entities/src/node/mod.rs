@@ -7,3 +7,4 @@ pub(crate) mod history;
 pub(crate) mod memory;
 pub(crate) mod meters;
 pub(crate) mod passivation;
+pub(crate) mod throttle;
