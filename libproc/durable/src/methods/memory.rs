@@ -2,6 +2,7 @@
 //!
 //! `rules` decides what fits, and `calls` reserves memory for the calls that a request causes.
 
+mod allocator;
 pub(crate) mod calls;
 mod rules;
 
@@ -17,14 +18,15 @@ use crate::methods::failure::Failure;
 pub(crate) use rules::{CONNECTION, Capacity, LARGE, STREAM, Use};
 use rules::{Ledger, Reading, USES};
 
-/// Percentage of the limit that the kernel enforces, from which memory is critical.
-const CRITICAL_PERCENT: usize = 90;
+/// Percentage of the kernel's limit from which freed memory is returned, and the minimum interval for that.
+const TIGHT_PERCENT: usize = 70;
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A reading of the real memory is reused for this time, this number of decisions, and decisions about this many bytes.
 const READING_AGE: Duration = Duration::from_millis(50);
 const READING_USES: usize = 16;
 const READING_BYTES: usize = 1 << 20;
-/// Time for which a client may read nothing while others lack the memory of its response.
-pub(crate) const UNREAD: Duration = Duration::from_secs(5);
+/// Time for which memory counts as short after something has not fitted.
+pub(crate) const SHORTAGE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Pool {
     state: Mutex<State>,
@@ -46,19 +48,28 @@ struct Gauge {
     last: Reading,
     expiry: Instant,
     bytes_left: usize,
+    next_release: Instant,
 }
 
 impl Gauge {
     fn read(&mut self, bytes: usize) -> Reading {
         self.bytes_left = self.bytes_left.saturating_sub(bytes.max(READING_BYTES / READING_USES));
         if self.bytes_left == 0 || self.expiry <= Instant::now() {
-            let percent = memory_percent(self.memory).unwrap_or(0);
-            let is_critical =
-                percent >= CRITICAL_PERCENT && memory_percent(usize::MAX) >= Some(CRITICAL_PERCENT);
-            self.last = Reading { percent, is_critical };
+            self.measure();
+            if self.last.enforced_percent >= TIGHT_PERCENT && self.next_release <= Instant::now() {
+                allocator::release_free_memory();
+                self.next_release = Instant::now() + RELEASE_INTERVAL;
+                self.measure();
+            }
             (self.expiry, self.bytes_left) = (Instant::now() + READING_AGE, READING_BYTES);
         }
         self.last
+    }
+
+    fn measure(&mut self) {
+        let percent = memory_percent(self.memory).unwrap_or(0);
+        let enforced = (percent >= TIGHT_PERCENT).then(|| memory_percent(usize::MAX));
+        self.last = Reading { percent, enforced_percent: enforced.flatten().unwrap_or(0) };
     }
 }
 
@@ -79,7 +90,9 @@ impl Drop for Reservation {
 impl Pool {
     pub(crate) fn new(capacity: Capacity) -> Arc<Pool> {
         let (memory, expiry) = (capacity.memory, Instant::now());
-        let gauge = Gauge { memory, last: Reading::default(), expiry, bytes_left: 0 };
+        let mut gauge =
+            Gauge { memory, last: Reading::default(), expiry, bytes_left: 0, next_release: expiry };
+        gauge.read(0); // the program may have filled a cache
         let state = Mutex::new(State { ledger: Ledger::new(capacity), gauge, shortage: None });
         Arc::new(Pool { state, queues: Default::default(), released: Notify::new() })
     }
@@ -125,7 +138,7 @@ impl Pool {
 
     /// Returns true if a request, a reply or an event has recently lacked room.
     pub(crate) fn is_short(&self) -> bool {
-        self.state.lock().shortage.is_some_and(|time| time.elapsed() < UNREAD)
+        self.state.lock().shortage.is_some_and(|time| time.elapsed() < SHORTAGE)
     }
 
     /// Returns true if clients that do not read must be disconnected.
@@ -135,7 +148,15 @@ impl Pool {
 
     /// Returns true if the kernel is about to end the process, which has just allocated `bytes`.
     pub(crate) fn is_critical(&self, bytes: usize) -> bool {
-        self.state.lock().gauge.read(bytes).is_critical
+        self.state.lock().gauge.read(bytes).is_critical()
+    }
+
+    /// Replaces all further readings of the real memory.
+    #[cfg(test)]
+    pub(crate) fn pretend_critical(&self) {
+        let gauge = &mut self.state.lock().gauge;
+        gauge.last = Reading { percent: 99, enforced_percent: 99 };
+        (gauge.expiry, gauge.bytes_left) = (Instant::now() + Duration::from_secs(3600), usize::MAX);
     }
 }
 

@@ -212,8 +212,10 @@ async fn mixed_clients_get_whole_responses_within_the_memory() {
                     stream.read_until(END, &mut response).await.expect(&head);
                     let is_whole = response.len() > bytes && response.ends_with(&[END]);
                     assert!(is_whole, "seed {seed}: {head} gets {} bytes", response.len());
+                } else {
+                    sleep(Duration::from_secs(5)).await; // the host would wait for a minute
                 }
-                stream // stays open until all are served
+                reads.then_some(stream) // stays open until all are served
             }
         });
         let served = timeout(Duration::from_secs(100), join_all(clients)).await;

@@ -18,6 +18,8 @@ const WAIT_PERCENT: usize = 60;
 const REFUSE_PERCENT: usize = 70;
 /// Like [`REFUSE_PERCENT`], for a response that replaces an ended one. The allocator keeps freed memory for reuse.
 const REPLACE_PERCENT: usize = 75;
+/// Percentage of the limit that the kernel enforces, from which memory is critical.
+const CRITICAL_PERCENT: usize = 90;
 
 /// The purpose of a reservation. The first four are connections, and each of them leaves room for those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,8 +58,15 @@ pub(crate) struct Capacity {
 pub(super) struct Reading {
     /// Percentage of the host's memory that is in use.
     pub(super) percent: usize,
-    /// True if the kernel is about to end the process.
-    pub(super) is_critical: bool,
+    /// Percentage of the kernel's limit that is in use. 0: that limit is far away.
+    pub(super) enforced_percent: usize,
+}
+
+impl Reading {
+    /// Returns true if the kernel is about to end the process.
+    pub(super) fn is_critical(self) -> bool {
+        self.enforced_percent >= CRITICAL_PERCENT
+    }
 }
 
 /// The reservations of a pool.
@@ -115,27 +124,30 @@ impl Ledger {
             Use::Route => connections + bytes <= room - room / 16 && open < sockets - sockets / 16,
             Use::LongLived if count >= sockets - sockets / 8 => false,
             Use::LongLived => {
-                let Reading { percent, is_critical } = read();
+                let reading @ Reading { percent, .. } = read();
                 let most =
                     if count < self.long_lived_peak { REPLACE_PERCENT } else { REFUSE_PERCENT };
                 let has_room = own + expected.saturating_sub(reserve) <= room - room / 8;
-                !is_critical && (count < LONG_LIVED_MIN || has_room && percent < most)
+                !reading.is_critical() && (count < LONG_LIVED_MIN || has_room && percent < most)
             }
-            // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
-            Use::Request | Use::Handling if count == 0 && !self.has_backlog() => true,
             Use::Request | Use::Handling => {
-                let Reading { percent, is_critical } = read();
-                let free = WAIT_PERCENT.saturating_sub(percent) * (memory / 100);
+                let Reading { percent, enforced_percent } = read();
+                let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
+                let safe = below(CRITICAL_PERCENT, enforced_percent);
                 let unreserved = (memory / 2 - reserve).saturating_sub(connections);
-                !is_critical
-                    && (own + output <= reserve || expected + bytes <= free.min(unreserved))
+                // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
+                let is_alone =
+                    count == 0 && !self.has_backlog() && (output < LARGE || bytes <= safe);
+                is_alone
+                    || (own + output <= reserve && expected + bytes <= safe)
+                    || expected + bytes <= below(WAIT_PERCENT, percent).min(unreserved)
             }
             Use::Output => {
                 // Events continue while large responses are refused.
                 let assured = if bytes == 0 { reserve + reserve / 2 } else { reserve };
                 !self.has_backlog() || {
-                    let Reading { percent, is_critical } = read();
-                    !is_critical && (own <= assured || percent < REFUSE_PERCENT)
+                    let reading @ Reading { percent, .. } = read();
+                    !reading.is_critical() && (own <= assured || percent < REFUSE_PERCENT)
                 }
             }
         }
@@ -161,7 +173,8 @@ mod tests {
 
     /// Reserves until nothing fits, and returns the number of reservations.
     fn fill(ledger: &mut Ledger, purpose: Use, bytes: usize, percent: usize) -> usize {
-        let (reading, mut count) = (Reading { percent, is_critical: percent == CRITICAL }, 0);
+        let enforced_percent = if percent == CRITICAL { percent } else { 0 };
+        let (reading, mut count) = (Reading { percent, enforced_percent }, 0);
         while count < 20_000 && ledger.fits(purpose, bytes, || reading) {
             ledger.add(purpose, bytes);
             count += 1;
@@ -209,6 +222,19 @@ mod tests {
     }
 
     #[test]
+    fn large_call_near_the_kernels_limit_waits_until_earlier_output_is_sent() {
+        let mut host = host(128, usize::MAX);
+        let fits = |host: &Ledger| {
+            [0, 82].map(|enforced_percent| {
+                host.fits(Handling, 16 * MIB, || Reading { percent: 82, enforced_percent })
+            })
+        };
+        assert_eq!(fits(&host), [true, true]);
+        host.add(Output, 4 * MIB);
+        assert_eq!(fits(&host), [true, false]);
+    }
+
+    #[test]
     fn uses_share_the_pool() {
         let mut host = host(256, usize::MAX);
         host.add(Route, 1024 * CONNECTION);
@@ -216,6 +242,6 @@ mod tests {
         assert_eq!(fill(&mut host, LongLived, STREAM, 10), 10_752 - 16 * MIB / STREAM);
         fill(&mut host, Output, 8 * MIB, 70);
         assert_eq!(fill(&mut host, Handling, MIB, 70), 0);
-        assert!(host.fits(Output, 0, || Reading { percent: 70, is_critical: false }));
+        assert!(host.fits(Output, 0, || Reading { percent: 70, enforced_percent: 0 }));
     }
 }

@@ -6,18 +6,24 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-use crate::methods::memory::{CONNECTION, LARGE, Pool, Reservation, STREAM, UNREAD, Use};
+use crate::methods::memory::{CONNECTION, LARGE, Pool, Reservation, SHORTAGE, STREAM, Use};
 
 /// Maximum size of a read, in bytes. hyper keeps a buffer of up to twice the size for each connection.
 const READ_MAX: u64 = 15 << 10;
 /// The frame that closes a WebSocket with the code 1001, "going away".
 const GOING_AWAY: [u8; 4] = [0x88, 2, 0x03, 0xe9];
+/// The frame that closes a WebSocket with the code 1013, "try again later".
+const TRY_AGAIN_LATER: [u8; 4] = [0x88, 2, 0x03, 0xf5];
+/// Time for which a write may wait while others lack its memory. Because of the buffers of the kernel and of proxies,
+/// writes pause for many seconds even if the client reads steadily.
+const UNREAD: Duration = Duration::from_secs(60);
 
 /// Number of unsent bytes from which a stream waits. By default, the kernel keeps megabytes for each slow client.
 #[cfg(target_os = "linux")]
@@ -25,7 +31,7 @@ const UNSENT_MAX: u32 = 4 << 10;
 
 /// Time after which a subscriber that acknowledges nothing counts as disconnected.
 #[cfg(target_os = "linux")]
-const UNACKNOWLEDGED: std::time::Duration = std::time::Duration::from_secs(30);
+const UNACKNOWLEDGED: Duration = Duration::from_secs(30);
 
 /// Clones share the socket, and must be polled by the same task.
 #[derive(Clone)]
@@ -53,17 +59,40 @@ struct Unsent {
 struct Upgrade {
     /// Size of the largest write in bytes. The buffer of a WebSocket never shrinks.
     largest: usize,
+    /// Bytes that were read since the last write, which may all belong to one message, and their maximum so far.
+    received: usize,
+    most_received: usize,
     /// True for a WebSocket that has not sent a close frame.
     needs_close: bool,
     is_stopping: Box<dyn Fn() -> bool + Send>,
 }
 
+impl Shared {
+    /// Closes an upgraded connection whose buffer has grown by `bytes`, if the kernel is about to end the process.
+    fn check_growth(&self, bytes: usize) -> io::Result<()> {
+        if !self.pool.is_critical(bytes) {
+            return Ok(());
+        }
+        self.send_close(TRY_AGAIN_LATER);
+        Err(abort(
+            &self.stream,
+            "this host lacks the memory for more large messages: raise its --mem",
+        ))
+    }
+
+    /// Sends a close frame, if the connection is an open WebSocket and no frame is incomplete.
+    fn send_close(&self, frame: [u8; 4]) {
+        if self.upgrade.as_ref().is_some_and(|it| it.needs_close) && self.unsent.is_none() {
+            // The runtime may have ended, and the client may have disconnected.
+            let _ = socket2::SockRef::from(&self.stream).send(&frame);
+        }
+    }
+}
+
 impl Drop for Shared {
     fn drop(&mut self) {
-        let is_due = self.upgrade.as_ref().is_some_and(|it| it.needs_close && (it.is_stopping)());
-        if is_due && self.unsent.is_none() {
-            // The runtime may have ended, and the client may have disconnected.
-            let _ = socket2::SockRef::from(&self.stream).send(&GOING_AWAY);
+        if self.upgrade.as_ref().is_some_and(|it| (it.is_stopping)()) {
+            self.send_close(GOING_AWAY);
         }
     }
 }
@@ -119,8 +148,13 @@ impl Socket {
         self.count_as(Use::LongLived, STREAM);
         self.limit_unsent();
         let is_stopping = Box::new(is_stopping);
-        self.0.lock().upgrade =
-            Some(Upgrade { largest: LARGE, needs_close: is_websocket, is_stopping });
+        self.0.lock().upgrade = Some(Upgrade {
+            largest: LARGE,
+            received: 0,
+            most_received: LARGE,
+            needs_close: is_websocket,
+            is_stopping,
+        });
     }
 
     /// Limits the memory that the kernel needs for a client that does not read.
@@ -157,11 +191,21 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Shared { stream, traffic, .. } = &mut *self.0.lock();
+        let shared = &mut *self.0.lock();
+        if let Some(upgrade) = &mut shared.upgrade
+            && upgrade.received > upgrade.most_received
+        {
+            upgrade.most_received += LARGE;
+            shared.check_growth(LARGE)?;
+        }
         let before = to.filled().len();
-        let read = Pin::new(&mut stream.take(READ_MAX)).poll_read(cx, to);
-        traffic.bytes += to.filled().len() - before;
-        traffic.is_read_pending = read.is_pending();
+        let read = Pin::new(&mut (&mut shared.stream).take(READ_MAX)).poll_read(cx, to);
+        let bytes = to.filled().len() - before;
+        shared.traffic.bytes += bytes;
+        shared.traffic.is_read_pending = read.is_pending();
+        if let Some(upgrade) = &mut shared.upgrade {
+            upgrade.received += bytes;
+        }
         read
     }
 }
@@ -180,15 +224,14 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         data: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Shared { stream, traffic, pool, unsent, upgrade, .. } = &mut *self.0.lock();
+        let shared = &mut *self.0.lock();
         let bytes = data.iter().map(|part| part.len()).sum();
+        if shared.upgrade.as_ref().is_some_and(|upgrade| bytes > upgrade.largest) {
+            shared.check_growth(bytes)?;
+        }
+        let Shared { stream, traffic, pool, unsent, upgrade, .. } = shared;
         if let Some(upgrade) = upgrade {
-            if bytes > upgrade.largest && pool.is_critical(bytes) {
-                return abort(
-                    stream,
-                    "this host lacks the memory for more large messages: raise its --mem",
-                );
-            }
+            upgrade.received = 0;
             upgrade.largest = upgrade.largest.max(bytes);
             let first = data.first().and_then(|part| part.first());
             upgrade.needs_close &= unsent.is_some() || first != GOING_AWAY.first();
@@ -215,9 +258,10 @@ impl AsyncWrite for Socket {
         let pause = pause.get_or_insert_with(|| Box::pin(sleep(UNREAD)));
         while pause.as_mut().poll(cx).is_ready() {
             if pool.is_clogged() {
-                return abort(stream, "the client does not read, and this host needs the memory");
+                let reason = "the client does not read, and this host needs the memory";
+                return Poll::Ready(Err(abort(stream, reason)));
             }
-            pause.set(sleep(UNREAD));
+            pause.set(sleep(SHORTAGE));
         }
         Poll::Pending
     }
@@ -235,8 +279,64 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// Fails a write. Also ends the output, because a route may ignore the error.
-fn abort(stream: &TcpStream, reason: &'static str) -> Poll<io::Result<usize>> {
+/// Returns the error for a read or a write. Also ends the output, because a route may ignore the error.
+fn abort(stream: &TcpStream, reason: &'static str) -> io::Error {
     let _ = socket2::SockRef::from(stream).shutdown(std::net::Shutdown::Write); // the client may have disconnected
-    Poll::Ready(Err(io::Error::new(io::ErrorKind::OutOfMemory, reason)))
+    io::Error::new(io::ErrorKind::OutOfMemory, reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+    use tokio::time::{Instant, timeout};
+
+    use super::*;
+    use crate::methods::memory::Capacity;
+
+    async fn connect() -> (Arc<Pool>, Socket, TcpStream) {
+        let pool = Pool::new(Capacity { memory: 1 << 20, sockets: 1, excess: 0 });
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let socket = Socket::new(listener.accept().await.unwrap().0, pool.clone(), Use::Route);
+        (pool, socket, client)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unread_response_ends_after_a_minute_only_if_others_need_its_memory() {
+        for is_needed in [false, true] {
+            let (pool, mut socket, _client) = connect().await;
+            let (response, began) = (vec![0; 64 << 20], Instant::now());
+            let written = tokio::select! {
+                biased;
+                written = timeout(10 * UNREAD, socket.write_all(&response)) => written,
+                _ = pool.reserve(Use::Handling, || 1 << 20), if is_needed => panic!("the pool is full"),
+            };
+            assert_eq!(matches!(written, Ok(Err(_))), is_needed);
+            assert!(began.elapsed() >= Duration::from_secs(60));
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_growing_message_closes_a_websocket_when_memory_is_critical() {
+        for is_read in [false, true] {
+            let (pool, mut socket, mut client) = connect().await;
+            pool.pretend_critical();
+            socket.upgrade(true, || false);
+            for _ in 0..100 {
+                client.write_all(&[0; 1000]).await.unwrap();
+                socket.read_exact(&mut [0; 1000]).await.unwrap();
+                socket.write_u8(0).await.unwrap();
+            }
+            let mut message = vec![0; 2 * LARGE];
+            client.write_all(&message).await.unwrap();
+            let error = match is_read {
+                true => socket.read_exact(&mut message).await.unwrap_err(),
+                false => socket.write_all(&message).await.unwrap_err(),
+            };
+            assert_eq!(error.kind(), io::ErrorKind::OutOfMemory);
+            client.read_to_end(&mut message).await.unwrap();
+            assert!(message.ends_with(&TRY_AGAIN_LATER));
+        }
+    }
 }

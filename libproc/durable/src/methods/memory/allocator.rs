@@ -1,0 +1,25 @@
+//! Makes the allocator of glibc return freed memory to the kernel. By default, it keeps megabytes for each thread,
+//! which count against the host's limit.
+
+/// Returns the memory that is free now. From then on, large blocks are returned as soon as they are freed.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "the standard library has no settings for the allocator")]
+pub(super) fn release_free_memory() {
+    use std::ffi::c_int;
+
+    const M_TRIM_THRESHOLD: c_int = -1;
+    const M_MMAP_THRESHOLD: c_int = -3;
+    /// The initial value of both thresholds in bytes. Unless they are set, glibc raises them after large blocks.
+    const THRESHOLD: c_int = 128 << 10;
+    // SAFETY: both functions take only numbers, and lock the allocator.
+    unsafe extern "C" {
+        safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+        safe fn malloc_trim(pad: usize) -> c_int;
+    }
+    mallopt(M_TRIM_THRESHOLD, THRESHOLD);
+    mallopt(M_MMAP_THRESHOLD, THRESHOLD);
+    malloc_trim(0);
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub(super) fn release_free_memory() {}
