@@ -1,6 +1,7 @@
 //! Returns values of many types to generated clients. `values.json` has examples for each method.
 #![allow(missing_docs, reason = "a doc comment changes the schema")]
 #![allow(unreachable_pub, reason = "`pub` serves a method over HTTP")]
+#![allow(clippy::result_large_err, reason = "each type is also sent as an error")]
 #![allow(
     clippy::too_many_arguments,
     reason = "one subscription compiles faster than one for each type"
