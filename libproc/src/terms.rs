@@ -4,6 +4,7 @@
 //! removed when the ask leaves the mailbox, or is sent to another node.
 
 use std::cell::Cell;
+use std::num::NonZeroU8;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -20,6 +21,8 @@ const UNLIMITED: u32 = u32::MAX;
 const HAS_REQUEST: u8 = 1;
 const CONTINUES: u8 = 2;
 const NEEDS_JSON: u8 = 4;
+/// Position of [`Tags::reply_room`] in the remaining bits, which releases up to 0.1.7 ignore.
+const ROOM_SHIFT: u8 = 3;
 /// Precedes the id of a request, in front of its message. MessagePack never uses this byte, so nodes of
 /// earlier releases reject the message instead of handling it without its id.
 const REQUEST: u8 = 0xc1;
@@ -41,11 +44,15 @@ pub struct Tags {
     pub continues: bool,
     /// True if the asker only writes the reply as JSON, and so accepts [`AskError::JsonReply`] in its place.
     pub needs_json: bool,
+    /// Binary logarithm of the bytes that the asker has reserved for the reply, at most 31. `None`: it takes any reply,
+    /// and does not get [`AskError::NeedsRoom`].
+    pub reply_room: Option<NonZeroU8>,
 }
 
 impl Tags {
     /// The tags of an ordinary ask.
-    pub const NONE: Tags = Tags { request: None, continues: false, needs_json: false };
+    pub const NONE: Tags =
+        Tags { request: None, continues: false, needs_json: false, reply_room: None };
 }
 
 /// Returns the tags of the ask that is being handled. Only the first call of its handler returns them.
@@ -125,6 +132,7 @@ impl ReplyTo {
         let mut tags = Tags::NONE;
         tags.continues = flags & CONTINUES != 0;
         tags.needs_json = flags & NEEDS_JSON != 0;
+        tags.reply_room = NonZeroU8::new(flags >> ROOM_SHIFT);
         if flags & HAS_REQUEST != 0
             && let Some((request, rest)) = body.get(1..).and_then(<[u8]>::split_first_chunk)
         {
@@ -182,6 +190,7 @@ pub(crate) fn write(
 ) -> bool {
     let mut flags = if tags.continues { CONTINUES } else { 0 };
     flags |= if tags.needs_json { NEEDS_JSON } else { 0 };
+    flags |= tags.reply_room.map_or(0, NonZeroU8::get) << ROOM_SHIFT;
     if let Some(request) = tags.request {
         flags |= HAS_REQUEST;
         bytes.push(REQUEST);
@@ -217,7 +226,15 @@ mod tests {
         let message = BTreeMap::from([("by".to_owned(), 7_u8)]);
         for request in [None, Some(u128::MAX - 5)] {
             let (continues, needs_json) = (true, request.is_some());
-            let (tags, mut body) = (Tags { request, continues, needs_json }, Vec::new());
+            let (tags, mut body) = (
+                Tags {
+                    request,
+                    continues,
+                    needs_json,
+                    reply_room: request.and(NonZeroU8::new(31)),
+                },
+                Vec::new(),
+            );
             let sent = asker().with_terms(Duration::from_secs(60), tags);
             let write = |bytes: &mut Vec<u8>| crate::body::encode(&message, bytes);
             assert!(sent.terms().is_some_and(|it| it.write(&mut body, &write)));

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::methods::client::Client;
 use crate::methods::failure::{Failure, Result};
-use crate::methods::memory::calls::{Expected, size_of};
+use crate::methods::memory::calls::{Expected, needed_room, size_of};
 use crate::methods::reply::method_of;
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, Publishes, Subscribe};
@@ -90,19 +90,23 @@ impl Target {
                         let entities = client.entities::<A>(&key)?;
                         let mut expected = Expected::new(A::KIND, method, &|| size_of(&message));
                         expected.admit().await?;
-                        let asked = async {
-                            match delivery {
-                                Delivery::AtMostOnce => entities.ask(&key, message).await,
-                                _ if is_read => entities.ask_at_least_once(&key, message).await,
-                                delivery => {
-                                    entities.ask_once(&key, delivery.request(), message).await
-                                }
-                            }
+                        let (request, is_read) = match delivery {
+                            Delivery::AtMostOnce => (None, false),
+                            _ if is_read => (None, true),
+                            delivery => (Some(delivery.request()), false),
                         };
-                        let reply = tokio::select! {
-                            biased; // the same order in each run of a simulation
-                            reply = asked => reply,
-                            failure = abandoned(client, method.promised.is_some()) => return Err(failure),
+                        let reply = loop {
+                            let (message, room) = ((message.clone(), None), expected.reply_bytes());
+                            let asked =
+                                entities.ask_from_json(&key, message, request, is_read, None, room);
+                            let abandoned = abandoned(client, method.promised.is_some());
+                            let reply = tokio::select! {
+                                biased; // the same order in each run of a simulation
+                                reply = asked => reply,
+                                failure = abandoned => return Err(failure),
+                            };
+                            let Some(bytes) = needed_room(&reply) else { break reply };
+                            expected.enlarge(bytes).await?;
                         };
                         match reply {
                             Ok(reply) => expected.arrived(&|| size_of(&reply)).map(|()| reply)?,

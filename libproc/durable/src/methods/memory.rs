@@ -19,7 +19,7 @@ pub(crate) use rules::{CONNECTION, Capacity, LARGE, STREAM, Use};
 use rules::{Ledger, Reading, USES};
 
 /// Percentage of the kernel's limit from which freed memory is returned, and the minimum interval for that.
-const TIGHT_PERCENT: usize = 70;
+const TIGHT_PERCENT: usize = 50;
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A reading of the real memory is reused for this time, this number of decisions, and decisions about this many bytes.
 const READING_AGE: Duration = Duration::from_millis(50);

@@ -4,6 +4,7 @@
 
 use std::marker::PhantomData;
 use std::net::SocketAddr;
+use std::num::NonZeroU8;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use crate::forms::key::escape;
 use crate::forms::value;
 use crate::instance::entity::Entity;
 use crate::instance::kind::has_promises;
+use crate::node::reply_sizes;
 use crate::routing::error::EntityError;
 use crate::routing::protocol::NotStarted;
 use crate::routing::router::Router;
@@ -147,6 +149,8 @@ pub(crate) struct Sending<'a> {
     has_second_half: bool,
     /// Notified whenever the entity reports that the promise of the request is open.
     on_pending: Option<&'a Notify>,
+    /// See [`Tags::reply_room`].
+    reply_room: Option<NonZeroU8>,
 }
 
 impl<'a> Sending<'a> {
@@ -159,6 +163,7 @@ impl<'a> Sending<'a> {
             is_method: false,
             has_second_half: false,
             on_pending: None,
+            reply_room: None,
         }
     }
 
@@ -186,6 +191,10 @@ impl<'a> Sending<'a> {
         Sending { on_pending, ..self }
     }
 
+    pub(crate) fn expecting(self, reply_bytes: Option<usize>) -> Sending<'a> {
+        Sending { reply_room: reply_bytes.and_then(reply_sizes::room), ..self }
+    }
+
     /// Returns the terms of the next attempt.
     pub(crate) fn attempt(&self, router: &Router, to: &Upid) -> Request<'a> {
         Request {
@@ -195,6 +204,7 @@ impl<'a> Sending<'a> {
             tags: Tags {
                 request: self.request.map(RequestId::to_bits),
                 continues: router.continues(to),
+                reply_room: self.reply_room,
                 ..Tags::NONE
             },
         }
@@ -283,7 +293,8 @@ impl<'a> Sending<'a> {
                 },
             };
             let Err(error) = answer else { return Ok(()) };
-            if !matches!(error, AskError::Pending | AskError::JsonReply(_)) {
+            if !matches!(error, AskError::Pending | AskError::JsonReply(_) | AskError::NeedsRoom(_))
+            {
                 router.forget(key);
             }
             if error == AskError::Unreachable {
@@ -338,6 +349,7 @@ pub(crate) fn may_ask_again(error: &EntityError) -> bool {
                 | AskError::RepliesFull
                 | AskError::InvalidValue(_)
                 | AskError::JsonReply(_)
+                | AskError::NeedsRoom(_)
                 | AskError::LimitExceeded(_)
                 | AskError::Deadlock
                 | AskError::Denied(_)

@@ -177,6 +177,7 @@ impl<A: Entity> Entities<A> {
 
     /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node.
     /// It is repeated if it only reads, or has an id. `on_pending` is notified while its promise is open.
+    /// With `reply_bytes`, it fails with `NeedsRoom` if the entity expects a larger reply.
     #[doc(hidden)]
     pub async fn ask_from_json<M: Wire + Clone>(
         &self,
@@ -185,6 +186,7 @@ impl<A: Entity> Entities<A> {
         request: Option<RequestId>,
         is_read: bool,
         on_pending: Option<&Notify>,
+        reply_bytes: Option<usize>,
     ) -> Result<M::Result, EntityError>
     where
         A::Protocol: Accepts<M>,
@@ -196,7 +198,11 @@ impl<A: Entity> Entities<A> {
             Some(request) => Sending::once::<A>(request, M::NAME),
         };
         let mut asked = Asked::<A::Protocol, M>::new(message, json)?;
-        sending.notifying(on_pending).send(&self.router, key, &mut asked).await?;
+        sending
+            .notifying(on_pending)
+            .expecting(reply_bytes)
+            .send(&self.router, key, &mut asked)
+            .await?;
         asked.into_reply()
     }
 

@@ -147,8 +147,10 @@ impl<A: Entity> Shell<A> {
             return Soon::Later(later);
         }
         let mut run = self.inner.begin_run(M::NAME, ctx);
-        if self.inner.is_throttled(&run) {
-            return Soon::Later(Later::failed(AskError::Busy));
+        if let (Some(room), Some(meter)) = (tags.reply_room, &run.meter)
+            && let Err(error) = meter.reply_sizes.check(room)
+        {
+            return Soon::Later(Later::failed(error));
         }
         let trial = self.begin_trial(Some(M::NAME));
         let entered = {

@@ -14,9 +14,7 @@ use crate::instance::origin::Origin;
 use crate::instance::shell::{Inner, Shell};
 use crate::instance::transaction::Returned;
 use crate::node::history::{Cause, Happened};
-use crate::node::memory::memory_percent;
 use crate::node::meters::Meter;
-use crate::node::throttle::LARGE_REPLY;
 
 /// One run of a handler.
 pub(super) struct Run {
@@ -54,6 +52,7 @@ impl Run {
     fn count(&self, has_failed: bool) {
         if let Some(meter) = &self.meter {
             meter.calls.add(1);
+            meter.reply_sizes.record(self.result.reply_bytes);
             meter.failures.add(u64::from(has_failed));
         }
     }
@@ -70,21 +69,6 @@ impl<A: Entity> Inner<A> {
             cause: self.handler.cause(),
             result: RunResult::default(),
         }
-    }
-
-    /// Returns true if the caller must repeat its call later, because earlier replies still fill the memory.
-    #[inline]
-    pub(super) fn is_throttled(&self, run: &Run) -> bool {
-        self.handler.origin().is_none()
-            && run
-                .meter
-                .as_ref()
-                .is_some_and(|meter| !meter.throttle.admits(&|| self.used_memory()))
-    }
-
-    /// Returns the percentage of the host's memory that is in use.
-    fn used_memory(&self) -> usize {
-        memory_percent(self.site.store().residents.limit()).unwrap_or(0)
     }
 
     /// Adds to the handler's commit what the origin of its message needs: a stored reply, a posted one, or a failed
@@ -147,13 +131,6 @@ impl<A: Entity> Inner<A> {
             }
         };
         run.count(run.result.failure.is_some());
-        // Only the callers of methods repeat their calls by default.
-        if A::METHODS.is_some()
-            && run.result.reply_bytes >= LARGE_REPLY
-            && let Some(meter) = &run.meter
-        {
-            meter.throttle.count(run.result.reply_bytes, &|| self.used_memory());
-        }
         match reply {
             Soon::Now(value) if self.journal.is_settled() && run.result.json.is_none() => {
                 run.record(self);

@@ -8,17 +8,17 @@ use libproc::Node;
 use libproc::metrics::{Counter, Timer};
 use parking_lot::Mutex;
 
-use crate::node::throttle::Throttle;
+use crate::node::reply_sizes::ReplySizes;
 
 /// A kind, and the name of one of its messages.
 type Message = (&'static str, &'static str);
 
-/// The metrics and the throttle of one message of one kind.
+/// The metrics and the reply sizes of one message of one kind.
 pub(crate) struct Meter {
     pub(crate) calls: Counter,
     pub(crate) failures: Counter,
     pub(crate) duration: Timer,
-    pub(crate) throttle: Throttle,
+    pub(crate) reply_sizes: ReplySizes,
 }
 
 impl Meter {
@@ -80,7 +80,7 @@ impl Meters {
                 calls: metrics.counter("entities/calls", help[0]).ok()?,
                 failures: metrics.counter("entities/failures", help[1]).ok()?,
                 duration: metrics.timer("entities/duration", help[2]).ok()?,
-                throttle: Throttle::default(),
+                reply_sizes: ReplySizes::default(),
             }))
         };
         self.messages.lock().entry((kind, message)).or_insert_with(register).clone()

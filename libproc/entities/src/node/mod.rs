@@ -7,4 +7,4 @@ pub(crate) mod history;
 pub(crate) mod memory;
 pub(crate) mod meters;
 pub(crate) mod passivation;
-pub(crate) mod throttle;
+pub(crate) mod reply_sizes;

@@ -1,16 +1,18 @@
 //! Reserves memory for the calls that an HTTP request causes, before they are sent.
 //!
 //! The size of a reply is unknown until it exists, possibly on another host. So a call reserves as much as the recent
-//! replies of its method have needed. Small calls reserve nothing.
+//! replies of its method have needed. Small calls reserve nothing. If the entity's host has seen larger replies, it
+//! returns the call, which then reserves more.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use entities::__private::Method;
+use entities::__private::{Method, ReplySizes};
+use entities::EntityError;
+use libproc::AskError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -32,8 +34,8 @@ tokio::task_local! {
 
 /// The recent replies of one method.
 struct Replies {
-    /// Their size in bytes. Rises at once, and falls slowly. 0: there was no reply yet.
-    bytes: AtomicUsize,
+    /// Predicts 0 bytes until the first reply.
+    sizes: ReplySizes,
     /// Closed by the first reply.
     first_calls: Arc<Semaphore>,
 }
@@ -69,6 +71,14 @@ pub(crate) fn size_of<T: serde::Serialize>(value: &T) -> usize {
     if std::mem::needs_drop::<T>() { values::size_of(value) } else { 0 }
 }
 
+/// Returns the size of the reply for which a returned call must reserve memory. `None`: the call has ended.
+pub(crate) fn needed_room<T>(outcome: &std::result::Result<T, EntityError>) -> Option<u32> {
+    match outcome {
+        Err(EntityError::Ask(AskError::NeedsRoom(bytes))) => Some(*bytes),
+        _ => None,
+    }
+}
+
 /// A call, from before it is sent until its reply has arrived.
 pub(crate) struct Expected {
     /// `None`: the call does not count.
@@ -99,7 +109,7 @@ impl Expected {
         let find = |caller: &Caller| {
             let new = || {
                 Arc::new(Replies {
-                    bytes: 0.into(),
+                    sizes: ReplySizes::default(),
                     first_calls: Semaphore::new(FIRST_CALLS).into(),
                 })
             };
@@ -120,10 +130,25 @@ impl Expected {
     /// Waits until the call may be sent.
     pub(crate) async fn admit(&mut self) -> Result {
         if let Some(replies) = &self.replies
-            && (self.message_bytes >= LARGE || !(1..LARGE).contains(&replies.bytes.load(Relaxed)))
+            && (self.message_bytes >= LARGE || !(1..LARGE).contains(&replies.sizes.bytes()))
         {
             self.first = Box::pin(replies.await_first()).await;
-            self.reserved = Box::pin(replies.reserve(self.message_bytes)).await?;
+            self.reserved = Box::pin(replies.reserve(self.message_bytes, 0)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the reply for which memory is reserved. `None`: the call does not count.
+    pub(crate) fn reply_bytes(&self) -> Option<usize> {
+        let reserved = self.reserved.as_ref().map_or(0, |it| it.bytes / REPLY_COPIES);
+        self.replies.as_ref().map(|_| reserved)
+    }
+
+    /// Waits until there is room for the larger reply that the entity's host expects.
+    pub(crate) async fn enlarge(&mut self, bytes: u32) -> Result {
+        self.reserved = None; // otherwise calls could wait for each other
+        if let Some(replies) = &self.replies {
+            self.reserved = Box::pin(replies.reserve(self.message_bytes, bytes as usize)).await?;
         }
         Ok(())
     }
@@ -131,8 +156,8 @@ impl Expected {
     /// Records the size of the reply. Fails if it is unexpectedly large, has no room, and the call had no effect.
     pub(crate) fn arrived(self, bytes: &dyn Fn() -> usize) -> Result {
         let Some(replies) = &self.replies else { return Ok(()) };
-        let (bytes, before) = (bytes().max(1), replies.bytes.load(Relaxed));
-        replies.bytes.store(bytes.max(before - before / 8), Relaxed);
+        let (bytes, before) = (bytes().max(1), replies.sizes.bytes());
+        replies.sizes.record(bytes);
         if before == 0 {
             replies.first_calls.close();
         }
@@ -159,13 +184,14 @@ impl Replies {
     }
 
     /// Returns `None` if the call has turned out to be small.
-    async fn reserve(&self, message_bytes: usize) -> Result<Option<Reservation>> {
-        let is_large = message_bytes.max(self.bytes.load(Relaxed)) >= LARGE;
+    async fn reserve(&self, message_bytes: usize, reply_min: usize) -> Result<Option<Reservation>> {
+        let reply_bytes = || self.sizes.bytes().max(reply_min);
+        let is_large = message_bytes.max(reply_bytes()) >= LARGE;
         let Some(pool) = CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| is_large) else {
             return Ok(None);
         };
         release_reply(); // otherwise routes with several calls could wait for each other
-        let bytes = || message_bytes * MESSAGE_COPIES + self.bytes.load(Relaxed) * REPLY_COPIES;
+        let bytes = || message_bytes * MESSAGE_COPIES + reply_bytes() * REPLY_COPIES;
         timeout(WAIT, pool.reserve(Use::Handling, bytes)).await.map(Some).map_err(|_| exhausted())
     }
 }

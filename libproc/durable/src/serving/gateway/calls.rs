@@ -22,7 +22,7 @@ use super::query;
 use crate::methods::client::Client;
 use crate::methods::encoded::{self, Format};
 use crate::methods::failure::Failure;
-use crate::methods::memory::calls::Expected;
+use crate::methods::memory::calls::{Expected, needed_room};
 use crate::methods::reply;
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, sse};
@@ -153,16 +153,17 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                     };
                     // Only a request with an id can wait for a promise.
                     let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
-                    let reply = match entities
-                        .ask_from_json(
-                            &key,
-                            (message, json),
-                            request,
-                            method.is_read,
-                            on_pending.as_deref(),
-                        )
-                        .await
-                    {
+                    let (is_read, on_pending) = (method.is_read, on_pending.as_deref());
+                    let reply = loop {
+                        let (message, room) =
+                            ((message.clone(), json.clone()), expected.reply_bytes());
+                        let reply = entities
+                            .ask_from_json(&key, message, request, is_read, on_pending, room)
+                            .await;
+                        let Some(bytes) = needed_room(&reply) else { break reply };
+                        expected.enlarge(bytes).await?;
+                    };
+                    let reply = match reply {
                         Ok(reply) if format == Format::Encoded => encoded::reply::<M>(&reply),
                         Ok(reply) => reply::to_json(method, &reply),
                         Err(EntityError::Ask(AskError::JsonReply(json)))

@@ -1,0 +1,61 @@
+//! Predicts the size of a method's next reply.
+//!
+//! A caller reserves memory by its own prediction, and sends that with the call. The entity's host sees larger replies
+//! first, so it returns the calls that have reserved less than it predicts. Their callers reserve more and repeat them.
+
+use std::num::NonZeroU8;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use libproc::AskError;
+
+/// Size in bytes up to which a reply needs no reservation.
+const SMALL: usize = 32 << 10;
+
+/// The recent replies of one method.
+#[derive(Debug, Default)]
+pub struct ReplySizes(AtomicUsize);
+
+impl ReplySizes {
+    /// Returns the predicted size in bytes, which rises at once and falls slowly.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    /// Records the size of a reply.
+    #[inline]
+    pub fn record(&self, bytes: usize) {
+        let next = |before: usize| Some(bytes.max(before - before / 8)).filter(|it| *it != before);
+        let _ = self.0.fetch_update(Relaxed, Relaxed, next); // fails if nothing changes
+    }
+
+    /// Fails if the predicted reply exceeds the [`room`] of a call.
+    #[inline]
+    pub(crate) fn check(&self, room: NonZeroU8) -> Result<(), AskError> {
+        let bytes = self.bytes().min(1 << 31);
+        if bytes > 1 << room.get() { Err(AskError::NeedsRoom(bytes as u32)) } else { Ok(()) }
+    }
+}
+
+/// Returns the tag of a call that expects a reply of this size: the binary logarithm, rounded up.
+pub(crate) fn room(bytes: usize) -> Option<NonZeroU8> {
+    NonZeroU8::new(bytes.clamp(SMALL, 1 << 31).next_power_of_two().ilog2() as u8)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn call_must_expect_as_much_as_recent_replies_needed() {
+        let sizes = ReplySizes::default();
+        let check = |expected| sizes.check(room(expected).unwrap());
+        sizes.record(SMALL);
+        assert_eq!(check(0), Ok(()));
+        sizes.record(8_000_000);
+        assert_eq!(check(4_000_000), Err(AskError::NeedsRoom(8_000_000)));
+        assert_eq!(check(8_000_000), Ok(()));
+        (0..50).for_each(|_| sizes.record(100));
+        assert_eq!(check(0), Ok(()));
+    }
+}
