@@ -89,22 +89,23 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn error_tells_whether_the_node_may_have_the_request() {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let (address, security) = (socket.local_addr().unwrap(), Security::none());
+    async fn error_tells_whether_the_node_may_have_the_request() -> io::Result<()> {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind(([127, 0, 0, 1], 0).into())?;
+        let (address, security) = (socket.local_addr()?, Security::none());
         let get =
             || send(address, &security, Request::new(Body::Full(Bytes::new())), Duration::MAX);
         assert!(matches!(get().await, Err(SendError::Unsent(_))));
 
-        let listener = socket.listen(1).unwrap();
+        let listener = socket.listen(1)?;
         let read_and_close = async {
-            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
-            lines.next_line().await.unwrap();
-            lines.next_line().await.unwrap()
+            let mut lines = BufReader::new(listener.accept().await?.0).lines();
+            lines.next_line().await?;
+            lines.next_line().await
         };
         let (response, first_header) = tokio::join!(get(), read_and_close);
         assert!(matches!(response, Err(SendError::Unanswered(_))));
-        assert_eq!(first_header, Some(format!("host: {address}")));
+        assert_eq!(first_header?, Some(format!("host: {address}")));
+        Ok(())
     }
 }
