@@ -15,6 +15,7 @@ mod capacity;
 mod connection;
 mod events;
 mod exposure;
+mod frames;
 mod headers;
 mod health;
 #[cfg(feature = "test")]

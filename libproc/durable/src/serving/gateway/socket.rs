@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
+use super::frames::Frames;
 use crate::methods::memory::{CONNECTION, LARGE, Pool, Reservation, SHORTAGE, STREAM, Use};
 
 /// Maximum size of a read, in bytes. hyper keeps a buffer of up to twice the size for each connection.
@@ -59,7 +60,9 @@ struct Unsent {
 struct Upgrade {
     /// Size of the largest write in bytes. The buffer of a WebSocket never shrinks.
     largest: usize,
-    /// Bytes that were read since the last write, which may all belong to one message, and their maximum so far.
+    /// `None`: the connection is not a WebSocket.
+    frames: Option<Frames>,
+    /// Size in bytes of the last incoming message so far, and the size up to which growth was checked.
     received: usize,
     most_received: usize,
     /// True for a WebSocket that has not sent a close frame.
@@ -150,6 +153,7 @@ impl Socket {
         let is_stopping = Box::new(is_stopping);
         self.0.lock().upgrade = Some(Upgrade {
             largest: LARGE,
+            frames: is_websocket.then(Frames::default),
             received: 0,
             most_received: LARGE,
             needs_close: is_websocket,
@@ -203,8 +207,8 @@ impl AsyncRead for Socket {
         let bytes = to.filled().len() - before;
         shared.traffic.bytes += bytes;
         shared.traffic.is_read_pending = read.is_pending();
-        if let Some(upgrade) = &mut shared.upgrade {
-            upgrade.received += bytes;
+        if let Some(Upgrade { frames: Some(frames), received, .. }) = &mut shared.upgrade {
+            *received = frames.read(&to.filled()[before..]);
         }
         read
     }
@@ -231,7 +235,6 @@ impl AsyncWrite for Socket {
         }
         let Shared { stream, traffic, pool, unsent, upgrade, .. } = shared;
         if let Some(upgrade) = upgrade {
-            upgrade.received = 0;
             upgrade.largest = upgrade.largest.max(bytes);
             let first = data.first().and_then(|part| part.first());
             upgrade.needs_close &= unsent.is_some() || first != GOING_AWAY.first();
@@ -291,6 +294,7 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::time::{Instant, timeout};
 
+    use super::super::frames::tests::frame;
     use super::*;
     use crate::methods::memory::Capacity;
 
@@ -324,11 +328,12 @@ mod tests {
             pool.pretend_critical();
             socket.upgrade(true, || false);
             for _ in 0..100 {
-                client.write_all(&[0; 1000]).await.unwrap();
-                socket.read_exact(&mut [0; 1000]).await.unwrap();
-                socket.write_u8(0).await.unwrap();
+                let mut message = frame(0x82, 1000);
+                client.write_all(&message).await.unwrap();
+                socket.read_exact(&mut message).await.unwrap();
             }
-            let mut message = vec![0; 2 * LARGE];
+            socket.write_u8(0).await.unwrap();
+            let mut message = frame(0x82, 2 * LARGE);
             client.write_all(&message).await.unwrap();
             let error = match is_read {
                 true => socket.read_exact(&mut message).await.unwrap_err(),
