@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -18,6 +19,8 @@ use crate::measure::latency::Latency;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of connections on which accounts are filled and checked.
 const CHECKERS: usize = 64;
+/// Exceeds the keys of all other accounts.
+const FIRST_NEW_KEY: usize = 1_000_000;
 
 /// Repeats `attempt` until it succeeds, for at most [`TIMEOUT`].
 pub(super) async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
@@ -129,13 +132,18 @@ impl Connection {
 pub(super) struct Ledger {
     endpoint: Endpoint,
     totals: Vec<Cell<i64>>,
+    /// Key of the next new account.
+    next_key: Cell<usize>,
 }
 
 impl Ledger {
     /// Creates accounts with enough money for all transfers.
     pub(super) async fn open(endpoint: Endpoint, keys: usize) -> Result<Ledger> {
-        let ledger = Ledger { endpoint, totals: vec![Cell::new(u32::MAX.into()); keys] };
-        ledger.for_each(async |it, key| it.deposit(key, u32::MAX, "").await.map(drop)).await?;
+        let totals = vec![Cell::new(u32::MAX.into()); keys];
+        let ledger = Ledger { endpoint, totals, next_key: Cell::new(FIRST_NEW_KEY) };
+        ledger
+            .for_each(0..keys, async |it, key| it.deposit(key, u32::MAX, "").await.map(drop))
+            .await?;
         Ok(ledger)
     }
 
@@ -148,12 +156,16 @@ impl Ledger {
         }
         let (began, latency, keys) =
             (Instant::now(), RefCell::new(Latency::new()), self.totals.len());
+        let first_new = self.next_key.get();
         let load = async |mut connection: Connection| {
             let mut receiver = None;
             while began.elapsed() < time {
                 let header = if case.once { idempotency_key() } else { String::new() };
                 let (since, key) = (Instant::now(), random() as usize % keys);
-                if case.workload == Workload::Transfer {
+                if case.workload == Workload::NewKeys {
+                    let new = self.next_key.replace(self.next_key.get() + 1);
+                    connection.deposit(new, 1, &header).await?;
+                } else if case.workload == Workload::Transfer {
                     let from = (key + 1 + random() as usize % (keys - 1)) % keys;
                     let json = format!(r#"{{"amount":1,"to":"{key}"}}"#);
                     connection.post(&format!("/account/{from}/transfer"), &header, &json).await?;
@@ -162,7 +174,8 @@ impl Ledger {
                 } else {
                     connection.deposit(key, 1, &header).await?;
                 }
-                self.totals[key].update(|total| total + 1);
+                self.totals[key]
+                    .update(|total| total + i64::from(case.workload != Workload::NewKeys));
                 latency.borrow_mut().record_since(since);
             }
             anyhow::Ok(receiver.map(|key| (connection, key)))
@@ -171,7 +184,12 @@ impl Ledger {
         // The clock runs until the last transfers have arrived, so that a backlog does not count as throughput.
         try_join_all(last.map(async |(mut it, key)| self.check(&mut it, key).await)).await?;
         let (elapsed, latency) = (began.elapsed(), latency.take());
-        self.for_each(async |connection, key| self.check(connection, key).await).await?;
+        let used = if case.workload == Workload::NewKeys {
+            first_new..self.next_key.get()
+        } else {
+            0..keys
+        };
+        self.for_each(used, async |connection, key| self.check(connection, key).await).await?;
         Ok((latency.count() as f64 / elapsed.as_secs_f64(), latency))
     }
 
@@ -205,7 +223,7 @@ impl Ledger {
 
     /// Waits until an account has the expected total. The bank has no method that only reads.
     async fn check(&self, connection: &mut Connection, key: usize) -> Result<()> {
-        let expected = self.totals[key].get();
+        let expected = self.totals.get(key).map_or(1, Cell::get); // a new account has had one deposit
         retry(async || {
             let total = connection.deposit(key, 0, "").await?;
             ensure!(total == expected, "account {key} has {total} instead of {expected}");
@@ -216,11 +234,12 @@ impl Ledger {
 
     async fn for_each(
         &self,
+        keys: Range<usize>,
         visit: impl AsyncFn(&mut Connection, usize) -> Result<()>,
     ) -> Result<()> {
         let visit_part = async |first| {
             let mut connection = self.endpoint.connect().await?;
-            for key in (first..self.totals.len()).step_by(CHECKERS) {
+            for key in keys.clone().skip(first).step_by(CHECKERS) {
                 visit(&mut connection, key).await?;
             }
             Ok(())

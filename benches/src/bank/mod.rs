@@ -3,6 +3,7 @@
 //! The systems take turns, each with new files on the same disk. All answer a request after its change is flushed.
 
 mod client;
+mod database;
 mod isolation;
 mod probes;
 mod programs;
@@ -41,15 +42,15 @@ pub struct Args {
     /// Parts to run
     #[arg(long, value_delimiter = ',', default_value = "rates")]
     parts: Vec<Part>,
-    /// Systems to measure
+    /// Systems to measure. `axum-standbys` has PostgreSQL with two standbys, of which one must confirm each commit
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "axum-log,axum-postgres,file,postgres,deployed"
+        default_value = "axum-log,axum-postgres,axum-standbys,file,postgres,deployed"
     )]
     systems: Vec<System>,
-    /// Methods to call
-    #[arg(long, value_delimiter = ',', default_value = "deposit,transfer")]
+    /// Kinds of calls. `new-keys` makes each deposit into a new account
+    #[arg(long, value_delimiter = ',', default_value = "deposit,transfer,new-keys")]
     workloads: Vec<Workload>,
     /// Send each request with an idempotency key
     #[arg(long, value_delimiter = ',', default_value = "false,true")]
@@ -141,6 +142,7 @@ impl Part {
 enum System {
     AxumLog,
     AxumPostgres,
+    AxumStandbys,
     File,
     Postgres,
     Deployed,
@@ -157,6 +159,8 @@ enum Workload {
     #[serde(rename = "counter")]
     Deposit,
     Transfer,
+    #[serde(rename = "new-keys")]
+    NewKeys,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -215,7 +219,7 @@ impl Bench {
             baseline: program(
                 "baseline",
                 &args.baseline,
-                &[System::AxumLog, System::AxumPostgres],
+                &[System::AxumLog, System::AxumPostgres, System::AxumStandbys],
             )?,
             variables: vec![(programs::VARIABLE, "bank")],
             memory_mb: MEMORY_MB,
@@ -260,21 +264,22 @@ impl Bench {
         }
         let ledger = Ledger::open(server.endpoint.clone(), args.keys as usize).await?;
         ledger.measure(WARM_UP, time / 2).await?;
-        for &once in &args.once {
-            for &workload in &args.workloads {
-                for &connections in &args.connections {
-                    let case = Case { once, workload, connections };
-                    let (rate, latency) = ledger.measure(case, time).await?;
-                    let (rates, all) =
-                        report.rates.entry(case).or_default().entry(system).or_default();
-                    rates.push(rate);
-                    all.merge(&latency);
-                    if let Some(arrivals) = &mut report.arrivals
-                        && (system, workload) == (System::Deployed, Workload::Transfer)
-                    {
-                        let latency = ledger.arrivals(case, time / 5).await?;
-                        arrivals.entry(case).or_default().merge(&latency);
-                    }
+        let loads = args.once.iter().flat_map(|once| args.workloads.iter().map(|it| (*once, *it)));
+        let mut loads = Vec::from_iter(loads);
+        // New accounts come last, because they displace the others from the memory of the hosts.
+        loads.sort_by_key(|(_, workload)| *workload == Workload::NewKeys);
+        for (once, workload) in loads {
+            for &connections in &args.connections {
+                let case = Case { once, workload, connections };
+                let (rate, latency) = ledger.measure(case, time).await?;
+                let (rates, all) = report.rates.entry(case).or_default().entry(system).or_default();
+                rates.push(rate);
+                all.merge(&latency);
+                if let Some(arrivals) = &mut report.arrivals
+                    && (system, workload) == (System::Deployed, Workload::Transfer)
+                {
+                    let latency = ledger.arrivals(case, time / 5).await?;
+                    arrivals.entry(case).or_default().merge(&latency);
                 }
             }
         }

@@ -44,10 +44,13 @@ impl Report {
                 let [p50, p99] = [0.5, 0.99].map(|quantile| latency.at(quantile) as f64 / 1e6);
                 let mut line =
                     format!("  {label:14}{rate:7.0}/s  p50 {p50:6.2} ms  p99 {p99:6.2} ms");
-                if let Some((base, (theirs, _))) = base.filter(|it| it.0 != system)
-                    && let Some(ratio) = Spread::of_ratios(rounds, theirs)
-                {
-                    line += &format!("  {ratio} times {}", name(base));
+                let replicated = systems.get_key_value(&System::AxumStandbys);
+                let bases =
+                    base.into_iter().chain(replicated.filter(|_| *system == System::Deployed));
+                for (base, (theirs, _)) in bases.filter(|it| it.0 != system) {
+                    if let Some(ratio) = Spread::of_ratios(rounds, theirs) {
+                        line += &format!("  {ratio} times {}", name(base));
+                    }
                 }
                 if *system == System::Restate {
                     line += "  (its handlers are JavaScript)";

@@ -1,24 +1,19 @@
 //! Starts the processes of one system on loopback, with new files.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::net::TcpListener;
-use std::os::unix::fs::{PermissionsExt as _, chown};
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, geteuid};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::client::{Endpoint, random, retry};
+use super::client::{Endpoint, retry};
 use super::programs::VARIABLE;
-use super::{Bench, System, restate};
-
-/// User and group id of PostgreSQL if this process is root, as which it refuses to run.
-const NOBODY: u32 = 65_534;
+use super::{Bench, System, database, restate};
 
 /// A running system. Dropping this stops it, and removes its files.
 pub(super) struct Server {
@@ -27,18 +22,18 @@ pub(super) struct Server {
     pub(super) deploy_seconds: Option<(f64, f64)>,
     /// Each process, with the signal that stops it.
     pub(super) processes: Vec<(Child, Signal)>,
-    files: TempDir,
+    pub(super) files: TempDir,
 }
 
 pub(super) fn signal(pid: u32, signal: Signal) {
     let _ = kill(Pid::from_raw(pid.cast_signed()), signal); // fails if it has exited
 }
 
-fn free_port() -> Result<u16> {
+pub(super) fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
-fn output(command: &mut Command) -> Result<String> {
+pub(super) fn output(command: &mut Command) -> Result<String> {
     let name = command.get_program().display().to_string();
     let done = command.output().with_context(|| format!("could not start {name}"))?;
     ensure!(done.status.success(), "{name} failed: {}", String::from_utf8_lossy(&done.stderr));
@@ -52,7 +47,9 @@ impl Server {
         let endpoint = Endpoint::local(free_port()?);
         let mut server = Server { endpoint, deploy_seconds: None, processes: Vec::new(), files };
         match system {
-            System::AxumLog | System::AxumPostgres => server.start_baseline(bench, system).await?,
+            System::AxumLog | System::AxumPostgres | System::AxumStandbys => {
+                server.start_baseline(bench, system).await?
+            }
             System::File | System::Postgres => server.start_bank(bench, system).await?,
             System::Deployed => server.deploy(bench).await?,
             System::Restate => restate::start(&mut server, &bench.args).await?,
@@ -95,42 +92,11 @@ impl Server {
         })
     }
 
-    /// Starts PostgreSQL with its default settings. Returns its URL and the password.
-    async fn start_database(&mut self) -> Result<(String, String)> {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let debian = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-        let mut folders =
-            std::env::split_paths(&path).chain(debian.map(|it| it.path().join("bin")));
-        let names = ["initdb", "postgres", "pg_isready"];
-        let folder = folders.find(|it| names.iter().all(|name| it.join(name).exists()));
-        let folder =
-            folder.context("PostgreSQL is missing: install it, or select other --systems")?;
-        let mut commands = names.map(|it| self.command(&folder.join(it)));
-        let (port, password) = (free_port()?.to_string(), random().to_string());
-        let password_file = self.files.path().join("password");
-        fs::set_permissions(&self.files, Permissions::from_mode(0o700))?;
-        fs::write(&password_file, &password)?;
-        if geteuid().is_root() {
-            chown(&self.files, Some(NOBODY), None)?;
-            chown(&password_file, Some(NOBODY), None)?;
-            for command in &mut commands {
-                command.uid(NOBODY).gid(NOBODY);
-            }
-        }
-        let [init, serve, is_ready] = &mut commands;
-        output(init.args("-D db -U bank -A scram-sha-256 --pwfile=password -E UTF8".split(' ')))?;
-        let address = ["-h", "127.0.0.1", "-p", &port];
-        self.spawn(serve.args(["-D", "db", "-k", ""]).args(address), Signal::SIGQUIT)?;
-        is_ready.args(address);
-        self.wait_for(async || output(is_ready)).await?;
-        Ok((format!("postgres://bank@127.0.0.1:{port}/postgres?sslmode=disable"), password))
-    }
-
     async fn start_baseline(&mut self, bench: &Bench, system: System) -> Result<()> {
         let mut command = self.command(&bench.baseline);
         command.env(VARIABLE, "baseline").env("ADDRESS", self.endpoint.address.to_string());
-        if system == System::AxumPostgres {
-            let (url, password) = self.start_database().await?;
+        if system != System::AxumLog {
+            let (url, password) = database::start(self, system == System::AxumStandbys).await?;
             command.env("DATABASE_URL", format!("{url}&password={password}"));
         }
         self.spawn(&mut command, Signal::SIGKILL)
@@ -141,7 +107,7 @@ impl Server {
         command.envs(bench.variables.clone()).arg(format!("--listen={}", self.endpoint.address));
         command.arg(format!("--mem={}", bench.memory_mb));
         if system == System::Postgres {
-            let (url, password) = self.start_database().await?;
+            let (url, password) = database::start(self, false).await?;
             let store = [("TEPUI_STORE", &url), ("TEPUI_STORE_PASSWORD", &password)];
             let actors = |verb| {
                 output(self.command(&bench.tepui).envs(store).args(["actors", verb, "bank"]))

@@ -186,6 +186,9 @@ Examples:
 fn deployed(defaults: &'static [(&str, &str)]) -> impl Fn(clap::Arg) -> clap::Arg {
     move |arg| {
         let common = [("systems", "deployed"), ("once", "false"), ("built_in", "true")];
+        if arg.get_id() == "workloads" {
+            return arg.default_value("deposit,transfer");
+        }
         match defaults.iter().chain(&common).find(|(id, _)| arg.get_id() == id) {
             Some(&(_, value)) => arg.default_value(value),
             None => arg,
