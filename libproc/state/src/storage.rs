@@ -196,6 +196,12 @@ pub trait Storage: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Gives a file a write-ahead log, after which releases up to 0.1.7 refuse to open it.
+    #[doc(hidden)]
+    fn add_log(&self) -> BoxFuture<'static, Result<(), StorageError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Returns the error because of which a commit is currently waiting, if any.
     fn trouble(&self) -> Option<StorageError> {
         None
@@ -288,6 +294,10 @@ impl<S: Storage + ?Sized> Storage for Arc<S> {
 
     fn raise_format(&self) -> BoxFuture<'static, Result<(), StorageError>> {
         (**self).raise_format()
+    }
+
+    fn add_log(&self) -> BoxFuture<'static, Result<(), StorageError>> {
+        (**self).add_log()
     }
 
     fn trouble(&self) -> Option<StorageError> {

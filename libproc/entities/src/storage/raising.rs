@@ -107,6 +107,9 @@ impl EntityStore {
                     if known < Level::Three && level >= Level::Three {
                         self.storage.raise_format().await?;
                     }
+                    if known < Level::Four && level >= Level::Four {
+                        self.storage.add_log().await?;
+                    }
                     self.level.raise(level);
                     return Ok(earlier);
                 }

@@ -5,39 +5,31 @@
 //! [`Storage::trouble`] returns the error. [`Storage::check_room`] avoids that wait. Once the
 //! file has been deleted or replaced, commits fail, and reads still work.
 //!
-//! Concurrent commits share a transaction, and concurrent reads share a thread.
+//! Concurrent commits share their flushes, and concurrent reads share a thread.
 
 mod batch;
+mod database;
+mod layout;
 mod opening;
 mod room;
 #[cfg(test)]
 mod tests;
+mod wal;
 mod writing;
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use redb::{
-    Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
-};
 use tokio::sync::oneshot;
 
 use self::batch::Batches;
+use self::database::Database;
 use self::writing::{Commit, Writer};
 use crate::{Change, Entry, Page, Storage, StorageError};
-
-/// Maps names to encoded entries.
-type Entries = TableDefinition<'static, &'static str, &'static [u8]>;
-/// The name of the table shows the format of the file. Releases up to 0.1.6 recognize the words "file format version",
-/// and report a later format instead of damage.
-const FORMAT_1: Entries = TableDefinition::new("entries");
-const FORMAT_2: Entries = TableDefinition::new("entries, file format version 2");
 
 /// Maximum number of entries for a read that shares its thread. A longer read would delay the others.
 const SHORT_READ: usize = 1024;
@@ -51,39 +43,6 @@ pub struct FileStorage {
     shared: Arc<Shared>,
     /// True if commits fail on a full disk, and do not wait.
     refuses_when_full: bool,
-}
-
-/// An open file.
-struct Database {
-    file: redb::Database,
-    entries: Entries,
-    /// The same file, for its metadata.
-    handle: File,
-}
-
-impl Database {
-    fn is_deleted(&self) -> bool {
-        self.handle.metadata().is_ok_and(|file| file.nlink() == 0)
-    }
-
-    fn raise_format(&mut self) -> Result<(), redb::Error> {
-        if self.entries.name() != FORMAT_2.name() {
-            let write = self.begin_write()?;
-            write.rename_table(self.entries, FORMAT_2)?;
-            write.commit()?;
-            self.entries = FORMAT_2;
-        }
-        Ok(())
-    }
-
-    fn begin_write(&self) -> Result<redb::WriteTransaction, redb::Error> {
-        let mut write = self.file.begin_write()?;
-        write.set_durability(Durability::Immediate)?;
-        // A two-phase commit distinguishes later damage from a write cut off by a crash, so committed
-        // data is never silently rolled back.
-        write.set_two_phase_commit(true);
-        Ok(write)
-    }
 }
 
 struct Shared {
@@ -126,6 +85,24 @@ impl Shared {
         let open = RwLockWriteGuard::downgrade(closed);
         let opened = RwLockReadGuard::try_map(open, Option::as_ref);
         Ok(opened.unwrap_or_else(|_| unreachable!("it was opened above")))
+    }
+
+    /// Converts the file to format 3, if that is possible.
+    fn add_log(&self) -> Result<(), redb::Error> {
+        let mut open = self.database.write();
+        let mut database = open.take().map_or_else(|| opening::open(&self.path), Ok)?;
+        if !database.has_log() {
+            match layout::convert(&self.path, &database.handle) {
+                Ok(file) => database = opening::open_file(&self.path, file)?,
+                Err(error) => tracing::warn!(
+                    path = %self.path.display(),
+                    %error,
+                    "cannot replace the file by a copy with a write-ahead log: commits are slower, and the next start tries again"
+                ),
+            }
+        }
+        *open = Some(database);
+        Ok(())
     }
 
     fn error(&self, doing: &str, error: redb::Error) -> StorageError {
@@ -212,9 +189,10 @@ impl FileStorage {
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<Entry>, StorageError>> {
         let (prefix, after) = (prefix.to_owned(), after.to_owned());
-        let work = move |database: &Database| entries(database, &prefix, &after, most);
+        let work = move |database: &Database| database.list((&prefix, &after, most), decode);
         let read = Arc::clone(&self.shared).read(most, work);
-        read.map(|read| read?.map_err(StorageError::Damaged)).boxed()
+        read.map(|read| read?.into_iter().map(|it| it.map_err(StorageError::Damaged)).collect())
+            .boxed()
     }
 }
 
@@ -238,60 +216,9 @@ fn error_of(path: &Path, doing: &str, error: redb::Error) -> StorageError {
     }
 }
 
-/// Returns the entry with this name, or the name if the entry cannot be decoded.
-fn entry(database: &Database, name: String) -> Result<Result<Option<Entry>, String>, redb::Error> {
-    let table = database.file.begin_read()?.open_table(database.entries)?;
-    let record = table.get(name.as_str())?;
-    let entry = record.map(|record| Entry::from_record(&name, record.value()));
-    Ok(entry.map(|entry| entry.ok_or(name)).transpose())
-}
-
-fn names(database: &Database) -> Result<Vec<String>, redb::Error> {
-    let table = database.file.begin_read()?.open_table(database.entries)?;
-    let names = table.iter()?.map(|entry| Ok(entry?.0.value().to_owned()));
-    names.collect()
-}
-
-fn names_after(
-    database: &Database,
-    prefix: &str,
-    after: &str,
-    most: usize,
-) -> Result<Vec<String>, redb::Error> {
-    let table = database.file.begin_read()?.open_table(database.entries)?;
-    let range = (crate::storage::first_name(prefix, after), std::ops::Bound::Unbounded);
-    let mut names = Vec::new();
-    for found in table.range::<&str>(range)?.take(most) {
-        let (name, _) = found?;
-        if !name.value().starts_with(prefix) {
-            break;
-        }
-        names.push(name.value().to_owned());
-    }
-    Ok(names)
-}
-
-/// Returns the entries that [`names_after`] lists, as of one moment, or the name of one that cannot be decoded.
-fn entries(
-    database: &Database,
-    prefix: &str,
-    after: &str,
-    most: usize,
-) -> Result<Result<Vec<Entry>, String>, redb::Error> {
-    let table = database.file.begin_read()?.open_table(database.entries)?;
-    let mut entries = Vec::new();
-    let range = (crate::storage::first_name(prefix, after), std::ops::Bound::Unbounded);
-    for found in table.range::<&str>(range)?.take(most) {
-        let (name, record) = found?;
-        if !name.value().starts_with(prefix) {
-            break;
-        }
-        match Entry::from_record(name.value(), record.value()) {
-            Some(entry) => entries.push(entry),
-            None => return Ok(Err(name.value().to_owned())),
-        }
-    }
-    Ok(Ok(entries))
+/// Returns the entry in a record, or its name if it cannot be decoded.
+fn decode(name: &str, record: &[u8]) -> Result<Entry, String> {
+    Entry::from_record(name, record).ok_or_else(|| name.to_owned())
 }
 
 /// Runs blocking work on a thread for blocking tasks.
@@ -305,12 +232,13 @@ async fn run_blocking<T: Send + 'static>(
 impl Storage for FileStorage {
     fn get(&self, name: &str) -> BoxFuture<'static, Result<Option<Entry>, StorageError>> {
         let name = name.to_owned();
-        let read = Arc::clone(&self.shared).read(1, move |database| entry(database, name));
-        read.map(|read| read?.map_err(StorageError::Damaged)).boxed()
+        let work = move |database: &Database| database.view().get(&name, |it| decode(&name, it));
+        let read = Arc::clone(&self.shared).read(1, work);
+        read.map(|read| read?.transpose().map_err(StorageError::Damaged)).boxed()
     }
 
     fn names(&self) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
-        Arc::clone(&self.shared).read(usize::MAX, names).boxed()
+        self.names_after("", "", usize::MAX)
     }
 
     fn names_after(
@@ -320,7 +248,9 @@ impl Storage for FileStorage {
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<String>, StorageError>> {
         let (prefix, after) = (prefix.to_owned(), after.to_owned());
-        let work = move |database: &Database| names_after(database, &prefix, &after, most);
+        let work = move |database: &Database| {
+            database.list((&prefix, &after, most), |name, _| name.to_owned())
+        };
         Arc::clone(&self.shared).read(most, work).boxed()
     }
 
@@ -365,6 +295,11 @@ impl Storage for FileStorage {
             Ok(())
         };
         run_blocking(work).boxed()
+    }
+
+    fn add_log(&self) -> BoxFuture<'static, Result<(), StorageError>> {
+        let shared = Arc::clone(&self.shared);
+        run_blocking(move || shared.add_log().map_err(|error| shared.error("open", error))).boxed()
     }
 
     fn check_room(&self, bytes: usize) -> BoxFuture<'static, Result<(), StorageError>> {

@@ -4,15 +4,17 @@ use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::panic::{self, AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use redb::backends::FileBackend;
 use redb::{ReadableDatabase as _, TableError, TableHandle as _};
+use rustix::fs::{Advice, fadvise};
 
-use super::{Database, Entries, FORMAT_1, FORMAT_2};
+use super::database::{Database, Entries, FORMAT_1, FORMAT_2};
+use super::layout::{DatabasePart, has_log};
 
 /// Access for the owner only: variables contain the definitions of tasks, including secrets.
 const MODE: u32 = 0o600;
@@ -42,36 +44,51 @@ pub(super) fn open(path: &Path) -> Result<Database, redb::Error> {
         // Changing the mode fails for a file of another user, which is usable all the same.
         let _ = fs::set_permissions(path, Permissions::from_mode(MODE));
     }
+    open_file(path, private().open(path)?)
+}
+
+/// Returns the options for reading and writing a file.
+pub(super) fn private() -> OpenOptions {
+    OpenOptions::new().read(true).write(true).mode(MODE).clone()
+}
+
+/// Locks and verifies the file at `path`.
+pub(super) fn open_file(path: &Path, file: File) -> Result<Database, redb::Error> {
+    let mut builder = redb::Database::builder();
+    builder.set_cache_size(CACHE).set_repair_callback(|repair| {
+        if (repair.progress() - TAKEN_BACK).abs() < f64::EPSILON {
+            tracing::warn!("the last change was written incompletely and is discarded");
+        }
+    });
+    let (has_log, locked) = (has_log(&file), file.metadata()?);
     guarded(|| {
-        let mut database = redb::Database::builder()
-            .set_cache_size(CACHE)
-            .set_repair_callback(|repair| {
-                if (repair.progress() - TAKEN_BACK).abs() < f64::EPSILON {
-                    tracing::warn!("the last change was written incompletely and is discarded");
-                }
-            })
-            .open(path)?;
+        let mut database = match has_log {
+            true => builder.create_with_backend(DatabasePart::lock(file)?)?,
+            false => builder.create_file(file)?,
+        };
+        // A descriptor of its own gets each error of a flush, also if another descriptor has reported it.
+        let (handle, log) = (File::open(path)?, private().open(path)?);
+        if log.metadata()?.ino() != locked.ino() {
+            return Err(redb::Error::DatabaseAlreadyOpen); // another process has just converted it
+        }
         // Opening does not verify checksums. Repairs restore the last committed state.
         database.check_integrity()?;
-        Ok(Database {
-            entries: find_entries(&database)?,
-            file: database,
-            handle: File::open(path)?,
-        })
+        let entries = find_entries(&database)?;
+        let database = Database::new(database, entries, handle);
+        if !has_log {
+            return Ok(database);
+        }
+        sync_directory(&path.canonicalize()?)?; // completes the conversion
+        let _ = fadvise(&log, 0, None, Advice::Random); // reading ahead would cache it in large units
+        database.with_log(Arc::new(log))
     })
 }
 
 /// Creates a file without entries. It gets its final name only when it is complete, so an existing
 /// empty file means that data was lost.
 fn make(path: &Path) -> Result<(), redb::Error> {
-    let beside = beside(path);
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(MODE)
-        .open(&beside)?;
+    let beside = beside(path, &std::process::id().to_string());
+    let file = private().create(true).truncate(true).open(&beside)?;
     let made = guarded(|| {
         let backend = FileBackend::new(file)?;
         find_entries(&redb::Database::builder().create_with_backend(backend)?).map(drop)
@@ -81,10 +98,11 @@ fn make(path: &Path) -> Result<(), redb::Error> {
     placed
 }
 
-fn beside(path: &Path) -> PathBuf {
+/// Returns the path of a hidden file in the same directory.
+pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
-    name.push(format!(".{}", std::process::id()));
+    name.push(format!(".{suffix}"));
     path.with_file_name(name)
 }
 
@@ -95,6 +113,11 @@ fn place(beside: &Path, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
         Err(_) => fs::rename(beside, path)?, // the file system does not support hard links
     }
+    sync_directory(path)
+}
+
+/// Makes the name of a file durable.
+fn sync_directory(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|path| !path.as_os_str().is_empty());
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -48,7 +48,12 @@ pub(super) fn shortage(path: &Path) -> Option<StorageError> {
 /// Returns the free bytes that changes need. Removals need none, because they reuse pages of the file.
 pub(super) fn needed(changes: &[Change]) -> u64 {
     let stored = changes.iter().filter(|change| matches!(change, Change::Set { .. }));
-    stored.map(|change| (LEAF + COPIES * change.size()) as u64).sum()
+    stored.map(|change| needed_for(1, change.size())).sum()
+}
+
+/// Returns the free bytes that this number of variables needs, with this total size.
+pub(super) fn needed_for(count: usize, bytes: usize) -> u64 {
+    (count * LEAF + COPIES * bytes) as u64
 }
 
 /// Logs that changes are rejected because of an error, or that they are accepted again.

@@ -1,11 +1,13 @@
 //! Groups of commits. The tests hold the writer's lock to decide which commits form a group.
 
+use std::fs::File;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use redb::StorageBackend;
 use redb::backends::FileBackend;
+use replog::store::DiskFile;
 use tempfile::TempDir;
 
 use super::*;
@@ -14,7 +16,7 @@ use crate::Version;
 /// A file with one flush that fails.
 #[derive(Debug)]
 struct Disk {
-    file: FileBackend,
+    file: Box<dyn StorageBackend>,
     /// Number of flushes before the failure. Negative: no flush fails.
     countdown: Arc<AtomicI64>,
 }
@@ -40,6 +42,21 @@ impl StorageBackend for Disk {
     }
 }
 
+impl DiskFile for Disk {
+    fn length(&self) -> io::Result<u64> {
+        self.len()
+    }
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.read(offset, out)
+    }
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.write(offset, data)
+    }
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+}
+
 fn open() -> (TempDir, FileStorage) {
     let directory = tempfile::tempdir().unwrap();
     let storage = FileStorage::open(directory.path().join("state")).unwrap();
@@ -52,9 +69,19 @@ fn count_flushes(storage: &FileStorage) -> Arc<AtomicI64> {
     *database = None;
     let open = || File::options().read(true).write(true).open(&storage.shared.path).unwrap();
     let countdown = Arc::new(AtomicI64::new(-1));
-    let disk = Disk { file: FileBackend::new(open()).unwrap(), countdown: Arc::clone(&countdown) };
-    let file = redb::Database::builder().create_with_backend(disk).unwrap();
-    *database = Some(Database { file, entries: FORMAT_1, handle: open() });
+    let disk = |file: Box<dyn StorageBackend>| Disk { file, countdown: Arc::clone(&countdown) };
+    let open_in = |disk| {
+        let file = redb::Database::builder().create_with_backend(disk).unwrap();
+        Database::new(file, database::FORMAT_1, open())
+    };
+    let whole = disk(Box::new(FileBackend::new(open()).unwrap()));
+    *database = Some(match layout::has_log(&open()) {
+        true => {
+            let part = disk(Box::new(layout::DatabasePart::lock(open()).unwrap()));
+            open_in(part).with_log(Arc::new(whole)).unwrap()
+        }
+        false => open_in(whole),
+    });
     countdown
 }
 
@@ -93,8 +120,21 @@ async fn waiting_commits_share_their_flushes() {
 
 #[tokio::test]
 async fn commits_of_a_group_have_their_own_outcomes_whichever_flush_fails() {
-    for flush in -1..6 {
+    // With these sizes, the group is appended to the log, needs a checkpoint first, or is too large for the log.
+    let sizes = [None, Some(0), Some(400_000), Some(600_000)];
+    for (flush, size) in (-1..6).flat_map(|flush| sizes.map(|size| (flush, size))) {
         let (_directory, storage) = open();
+        let filler = |number: u8| {
+            let value = vec![0; size.unwrap_or(0)].into();
+            let entry = Entry { name: "filler".to_owned(), version: version(number), value };
+            vec![Change::Set { entry, expected: number.checked_sub(1).map(version) }]
+        };
+        if size.is_some() {
+            storage.add_log().await.unwrap();
+        }
+        for number in 0..2 {
+            assert!(storage.commit(filler(number)).await.unwrap());
+        }
         assert!(storage.commit(vec![set("old", None, 1)]).await.unwrap());
         count_flushes(&storage).store(flush, Relaxed);
         let removal = Change::Expunge { name: "old".to_owned(), expected: version(1) };
@@ -104,6 +144,7 @@ async fn commits_of_a_group_have_their_own_outcomes_whichever_flush_fails() {
             (vec![set("a", Some(1), 3)], true),
             (vec![removal.clone()], true),
             (vec![removal], false),
+            (filler(2), true),
         ]
         .into_iter()
         .unzip();
@@ -111,8 +152,8 @@ async fn commits_of_a_group_have_their_own_outcomes_whichever_flush_fails() {
         for commit in group(&storage, commits) {
             outcomes.push(commit.await.unwrap());
         }
-        assert_eq!(outcomes, expected, "flush {flush}");
-        assert_eq!(storage.names().await.unwrap(), ["a"]);
+        assert_eq!(outcomes, expected, "flush {flush}, size {size:?}");
+        assert_eq!(storage.names().await.unwrap(), ["a", "filler"]);
         assert_eq!(storage.get("a").await.unwrap().unwrap().version, version(3));
     }
 }
@@ -153,4 +194,14 @@ async fn file_is_closed_when_the_last_request_returns() {
         let read = open().get("a");
         assert_eq!(read.await.unwrap().unwrap().version, version(number));
     }
+}
+
+#[tokio::test]
+async fn file_with_a_log_flushes_once_before_it_confirms() {
+    let (_directory, storage) = open();
+    storage.add_log().await.unwrap();
+    let countdown = count_flushes(&storage);
+    countdown.store(1000, Relaxed);
+    assert!(storage.commit(vec![set("a", None, 1)]).await.unwrap());
+    assert_eq!(countdown.load(Relaxed), 999);
 }

@@ -1,15 +1,14 @@
-//! Group commit: all commits that wait for the writer share one transaction.
+//! Group commit: all commits that wait for the writer are stored together.
 //!
 //! Each commit is checked against the result of the earlier ones, and is answered after the flush. After an error, the
 //! writer first determines whether the file contains the group. If not, each commit is repeated alone, so that one that
 //! exceeds the free space does not block the others.
 
-use std::collections::HashSet;
-use std::sync::{Arc, OnceLock};
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use redb::ReadableTable as _;
-
+use super::database::View;
 use super::{Database, Shared, opening, room, run_blocking};
 use crate::{Change, StorageError, Version};
 
@@ -17,8 +16,9 @@ use crate::{Change, StorageError, Version};
 const VALUE_MAX: usize = 1 << 30;
 /// Pause before a failed write to disk is retried.
 const AGAIN: Duration = Duration::from_secs(1);
+/// Maximum time from a commit until the flush of its [watermark](super::wal) begins.
+const WATERMARK_DELAY: Duration = Duration::from_millis(20);
 
-type Table<'a> = redb::Table<'a, &'static str, &'static [u8]>;
 /// The result of [`Storage::commit`](crate::Storage::commit).
 type Outcome = Result<bool, StorageError>;
 
@@ -101,6 +101,8 @@ async fn write_alone(shared: &Arc<Shared>, commit: &Arc<Commit>) -> Result<(), S
 pub(super) struct Writer {
     /// The last group with its outcomes, while it is unknown whether the file contains it.
     unconfirmed: Vec<(Arc<Commit>, Outcome)>,
+    /// Alive while a task waits to flush the watermark of the log.
+    planned_flush: Weak<()>,
 }
 
 impl Writer {
@@ -111,9 +113,8 @@ impl Writer {
         database: &Database,
         group: &[Arc<Commit>],
     ) -> Result<(), redb::Error> {
-        let write = database.begin_write()?;
-        let mut table = write.open_table(database.entries)?;
-        if self.is_applied(&table)? {
+        let mut view = database.view();
+        if self.is_applied(&mut view)? {
             self.confirm();
         }
         self.unconfirmed.clear();
@@ -121,10 +122,11 @@ impl Writer {
         let is_deleted = database.is_deleted();
         let (free, mut used) = (room::free(&shared.path), 0);
         let mut outcomes = Vec::with_capacity(group.len());
+        let mut changed = HashMap::with_capacity(2 * group.len());
         for commit in group.iter().filter(|commit| commit.outcome.get().is_none()) {
             let mut outcome = match is_deleted {
                 true => Err(shared.note_deleted()),
-                false => check(&table, &commit.changes)?,
+                false => check(&mut view, &changed, &commit.changes)?,
             };
             let needed = room::needed(&commit.changes);
             if commit.refuses_when_full && matches!(outcome, Ok(true)) {
@@ -136,19 +138,34 @@ impl Writer {
                 shared.note_room(outcome.as_ref().err());
             }
             if matches!(outcome, Ok(true)) {
-                apply(&mut table, &commit.changes)?;
+                changed.extend(commit.changes.iter().map(|it| (it.name(), version_after(it))));
                 used += needed;
             }
             outcomes.push((Arc::clone(commit), outcome));
         }
-        drop(table);
+        drop(view);
 
         self.unconfirmed = outcomes;
         if self.accepted().next().is_some() {
-            write.commit()?;
+            database.write(self.accepted().flat_map(|it| it.changes.iter()), (used, free))?;
+            self.plan_flush(database);
         }
         self.confirm();
         Ok(())
+    }
+
+    /// Flushes the watermark of the log soon, in case that no commit follows.
+    fn plan_flush(&mut self, database: &Database) {
+        if !database.has_log() || self.planned_flush.strong_count() > 0 {
+            return;
+        }
+        let (planned, file) = (Arc::new(()), Arc::clone(&database.handle));
+        self.planned_flush = Arc::downgrade(&planned);
+        tokio::spawn(async move {
+            tokio::time::sleep(WATERMARK_DELAY).await;
+            drop(planned);
+            tokio::task::spawn_blocking(move || file.sync_data()); // the next commit gets the error too
+        });
     }
 
     fn confirm(&mut self) {
@@ -158,13 +175,13 @@ impl Writer {
     }
 
     /// Returns the unconfirmed commits that were not refused.
-    fn accepted(&self) -> impl DoubleEndedIterator<Item = &Arc<Commit>> {
+    fn accepted(&self) -> impl DoubleEndedIterator<Item = &Arc<Commit>> + Clone {
         let accepted = self.unconfirmed.iter().filter(|(_, outcome)| matches!(outcome, Ok(true)));
         accepted.map(|(commit, _)| commit)
     }
 
-    /// Returns true if the table has the result of the unconfirmed group: its last change of each variable.
-    fn is_applied(&self, table: &Table<'_>) -> Result<bool, redb::Error> {
+    /// Returns true if the file has the result of the unconfirmed group: its last change of each variable.
+    fn is_applied(&self, view: &mut View<'_>) -> Result<bool, redb::Error> {
         let mut seen = HashSet::new();
         for change in self.accepted().flat_map(|commit| commit.changes.iter()).rev() {
             let record = match change {
@@ -172,7 +189,7 @@ impl Writer {
                 Change::Expunge { .. } => None,
                 Change::Check { .. } => continue,
             };
-            let found = table.get(change.name())?.map(|found| found.value().to_owned());
+            let found = view.get(change.name(), <[u8]>::to_vec)?;
             if seen.insert(change.name()) && found != record {
                 return Ok(false);
             }
@@ -181,11 +198,19 @@ impl Writer {
     }
 }
 
-/// Returns whether all variables are at their expected versions.
-fn check(table: &Table<'_>, changes: &[Change]) -> Result<Outcome, redb::Error> {
+/// Returns whether all variables are at their expected versions. Earlier commits of the group have `changed` some.
+fn check(
+    view: &mut View<'_>,
+    changed: &HashMap<&str, Option<Version>>,
+    changes: &[Change],
+) -> Result<Outcome, redb::Error> {
     for change in changes {
-        let record = table.get(change.name())?;
-        let version = record.map(|it| it.value().first_chunk().copied().map(Version::from_bytes));
+        let version = match changed.get(change.name()) {
+            Some(version) => version.map(Some),
+            None => {
+                view.get(change.name(), |it| it.first_chunk().copied().map(Version::from_bytes))?
+            }
+        };
         if version == Some(None) {
             return Ok(Err(StorageError::Damaged(change.name().to_owned())));
         }
@@ -196,15 +221,11 @@ fn check(table: &Table<'_>, changes: &[Change]) -> Result<Outcome, redb::Error> 
     Ok(Ok(true))
 }
 
-fn apply(table: &mut Table<'_>, changes: &[Change]) -> Result<(), redb::Error> {
-    for change in changes {
-        match change {
-            Change::Set { entry, .. } => {
-                table.insert(entry.name.as_str(), entry.to_record().as_slice())?;
-            }
-            Change::Expunge { name, .. } => drop(table.remove(name.as_str())?),
-            Change::Check { .. } => {}
-        }
+/// Returns `None` if the variable does not exist after the change.
+fn version_after(change: &Change) -> Option<Version> {
+    match change {
+        Change::Set { entry, .. } => Some(entry.version),
+        Change::Expunge { .. } => None,
+        Change::Check { expected, .. } => *expected,
     }
-    Ok(())
 }

@@ -9,9 +9,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
-use state::{Change, Entry, FileStorage, State, Storage as _, StorageError, Transaction, Version};
+use state::{
+    Change, Entry, FileStorage, MemoryStorage, State, Storage as _, StorageError, Transaction,
+    Version,
+};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -71,24 +76,40 @@ async fn commits_fail_once_the_open_file_has_no_name() {
 
 #[tokio::test]
 async fn damaged_file_is_rejected_or_keeps_its_variables() {
+    damage_file(false).await;
+}
+
+#[tokio::test]
+async fn damaged_file_with_a_log_is_rejected_or_keeps_its_variables() {
+    damage_file(true).await;
+}
+
+async fn damage_file(has_log: bool) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("state");
-    let state = State::new(FileStorage::open(&path).unwrap());
+    let storage = FileStorage::open(&path).unwrap();
+    let state = State::new(storage.clone());
     for number in 0..40 {
+        if has_log && number == 20 {
+            storage.add_log().await.unwrap();
+        }
         let variable = state.fetch(&format!("job/{number}")).await.unwrap();
         let command = format!("rm -rf /srv/precious/{number}; {}", "x".repeat(200));
         state.store(variable.mutate(command)).await.unwrap();
     }
-    drop(state);
+    drop((state, storage));
     let (whole, before) = (std::fs::read(&path).unwrap(), read(&path).await.unwrap());
-    let is_used = |at: &usize| whole[*at] != 0 && !FORMAT_BYTES.contains(at);
+    assert_eq!(before.len(), 40);
+    let is_format =
+        |at: &usize| FORMAT_BYTES.contains(&(at % LOG_END)) || has_log && (64..96).contains(at);
+    let is_used = |at: &usize| whole[*at] != 0 && !is_format(at);
     let used: Vec<usize> = (0..whole.len()).filter(is_used).collect();
     let flipped = used.iter().step_by(used.len() / 150).map(|at| {
         let mut bytes = whole.clone();
         bytes[*at] ^= 1 << (at % 8);
         (format!("a bit at {at}"), bytes)
     });
-    let cuts = [0, 1, 4_096, whole.len() / 2, whole.len() - 4_096];
+    let cuts = [0, 1, 4_096, LOG_END.min(whole.len() - 1), whole.len() / 2, whole.len() - 4_096];
     let cut = cuts.map(|at| (format!("cut at {at}"), whole[..at].to_vec()));
     let mut refused = 0;
     for (what, bytes) in flipped.chain(cut) {
@@ -108,6 +129,65 @@ async fn damaged_file_is_rejected_or_keeps_its_variables() {
 
 /// Offsets of the format number in the two commit slots of a redb file.
 const FORMAT_BYTES: [usize; 2] = [64, 192];
+/// Offset of the database in a file with a log.
+const LOG_END: usize = 1 << 20;
+
+#[tokio::test]
+async fn copies_of_an_open_file_with_a_log_agree_with_memory() {
+    for seed in libproc::sim::seeds(2) {
+        let (directory, mut chance) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed));
+        let mut path = directory.path().join("state");
+        let (mut file, memory) = (FileStorage::open(&path).unwrap(), MemoryStorage::default());
+        file.add_log().await.unwrap();
+        for step in 0..600 {
+            let [name, after] = [(); 2].map(|()| format!("{:02o}", chance.random_range(0..32)));
+            let found = memory.get(&name).await.unwrap();
+            assert!(file.get(&name).await.unwrap() == found, "seed {seed}");
+            let (prefix, most) = (&name[..chance.random_range(0..2)], chance.random_range(0..12));
+            let page = memory.page(prefix, &after, most).await.unwrap().entries;
+            assert!(file.page(prefix, &after, most).await.unwrap().entries == page, "seed {seed}");
+            let change = match found.map(|entry| entry.version) {
+                Some(expected) if chance.random() => Change::Expunge { name, expected },
+                expected => {
+                    let bytes =
+                        if step % 150 == 0 { LOG_END } else { chance.random_range(0..3) * 30_000 };
+                    let entry =
+                        Entry { name, version: Version::fresh(), value: vec![1; bytes].into() };
+                    Change::Set { entry, expected }
+                }
+            };
+            assert!(file.commit(vec![change.clone()]).await.unwrap());
+            assert!(memory.commit(vec![change]).await.unwrap());
+            if chance.random_ratio(1, 60) {
+                let copy = directory.path().join(step.to_string());
+                std::fs::copy(&path, &copy).unwrap();
+                (file, path) = (FileStorage::open(&copy).unwrap(), copy);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn adding_a_log_keeps_the_links_and_the_lock_of_a_file() {
+    for is_hard in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let [path, link] = ["state", "link"].map(|name| directory.path().join(name));
+        drop(FileStorage::open(&path).unwrap());
+        let make_link = if is_hard { std::fs::hard_link } else { std::os::unix::fs::symlink };
+        make_link(&path, &link).unwrap();
+        let storage = FileStorage::open(&link).unwrap();
+        storage.add_log().await.unwrap();
+        assert!(FileStorage::open(&path).unwrap_err().to_string().contains("in use"));
+        let state = State::new(storage);
+        state.store(state.fetch("n").await.unwrap().mutate(1)).await.unwrap();
+        drop(state);
+        assert_eq!(read(&path).await.unwrap()["n"], 1);
+        assert_eq!(directory.path().read_dir().unwrap().count(), 2);
+        // Earlier releases recognize a later format by these words.
+        let refusal = redb::Database::open(&path).err().map(|error| error.to_string());
+        assert_eq!(refusal.is_some_and(|text| text.contains("file format version")), !is_hard);
+    }
+}
 
 #[tokio::test]
 async fn raised_format_keeps_the_variables_and_removes_the_table_of_format_1() {
