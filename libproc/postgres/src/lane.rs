@@ -42,6 +42,8 @@ pub(crate) enum Request {
 /// The state that the lanes of one storage share.
 pub(crate) struct Shared {
     pub(crate) key: Key,
+    /// True until `commit_batch_of_one` turns out to be missing or unusable.
+    pub(crate) has_single: AtomicBool,
     /// See [`state::Storage::losses`].
     pub(crate) losses: AtomicU64,
     /// Number of lanes that do not know whether their last batch was applied.
@@ -56,9 +58,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(key: Key) -> Shared {
+    pub(crate) fn new(key: Key, has_single: bool) -> Shared {
         Shared {
             key,
+            has_single: AtomicBool::new(has_single),
             losses: AtomicU64::new(0),
             in_doubt: watch::Sender::new(0),
             hangs: watch::Sender::new(()),
@@ -177,6 +180,7 @@ impl Lane {
             sql,
             parameters,
             purpose: Purpose::Query,
+            checks_settings: false,
             patience: self.patience,
         })
         .await

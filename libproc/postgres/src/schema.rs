@@ -16,6 +16,7 @@ const FIRST_FORMAT: i32 = 1;
 const FORMAT: i32 = 2;
 const LEVELS: &str = include_str!("levels.sql");
 const MIGRATION: &str = include_str!("migration.sql");
+const SINGLE: &str = include_str!("single.sql");
 /// Pause before a migration is attempted again.
 const MIGRATION_PAUSE: Duration = Duration::from_secs(10);
 /// SQLSTATE of a missing privilege.
@@ -121,7 +122,21 @@ impl Database {
             return Err(PostgresError::Incomplete { program, place, missing });
         }
         self.migrate_or_postpone(&connection).await;
+        self.add_single_commits(&connection).await;
         Ok(is_new)
+    }
+
+    /// Creates the function for a batch of one commit, if it is missing. Returns true if it exists.
+    pub(crate) async fn add_single_commits(&self, connection: &Connection) -> bool {
+        let sql = SINGLE.replace("{schema}", &self.schema);
+        let Err(failure) = Statement::query(&sql, CHECK).run(self, connection).await else {
+            return true;
+        };
+        let error = failure.into_error(self);
+        tracing::info!(
+            "single commits are slower until the owner of the schema runs `tepui actors init`: {error}"
+        );
+        false
     }
 
     /// Migrates a schema of an earlier release. Returns true if that must be attempted again. A failure is only

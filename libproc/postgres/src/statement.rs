@@ -50,6 +50,8 @@ pub(crate) struct Statement<'a> {
     /// A statement with parameters must set `lock_timeout` itself.
     pub(crate) parameters: &'a Parameters<'a>,
     pub(crate) purpose: Purpose,
+    /// True if the statement itself refuses settings that can lose a commit, which saves planning.
+    pub(crate) checks_settings: bool,
     /// Timeout of the client.
     pub(crate) patience: Duration,
 }
@@ -89,7 +91,13 @@ pub(crate) fn limit_ms(patience: Duration) -> u128 {
 
 impl<'a> Statement<'a> {
     pub(crate) fn query(sql: &'a str, patience: Duration) -> Statement<'a> {
-        Statement { sql, parameters: &[], purpose: Purpose::Query, patience }
+        Statement {
+            sql,
+            parameters: &[],
+            purpose: Purpose::Query,
+            checks_settings: false,
+            patience,
+        }
     }
 
     /// Runs the statement. After [`Failure::Unknown`], the connection must not be used again.
@@ -98,8 +106,8 @@ impl<'a> Statement<'a> {
         database: &Database,
         connection: &Connection,
     ) -> Result<Executed, Failure> {
-        let is_commit = self.purpose != Purpose::Query;
-        let sql = if is_commit {
+        let needs_settings = self.purpose != Purpose::Query && !self.checks_settings;
+        let sql = if needs_settings {
             format!("SELECT *, {DURABLY} FROM ({}) result", self.sql)
         } else {
             self.sql.to_owned()
@@ -120,8 +128,9 @@ impl<'a> Statement<'a> {
             error = Box::pin(database.superseded(connection)) => Err(error),
         };
         let rows = answer.map_err(Failure::Unknown)??;
-        let is_off =
-            |column: usize| is_commit && rows.iter().any(|row| row.get::<_, &str>(column) == "off");
+        let is_off = |column: usize| {
+            needs_settings && rows.iter().any(|row| row.get::<_, &str>(column) == "off")
+        };
         match (is_off(1), is_off(2)) {
             (true, _) => Err(Failure::Unknown(database.unsafe_setting("fsync"))),
             (false, overrides_setting) => Ok(Executed { rows, overrides_setting }),

@@ -58,12 +58,13 @@ impl Database {
         let (connection, key) = self.connect_checked(None).await?;
         let is_postponed = !self.is_read_only() && self.migrate_or_postpone(&connection).await;
         let unmigrated = is_postponed.then(|| self.clone());
+        let has_single = !self.is_read_only() && self.add_single_commits(&connection).await;
         drop(connection);
         let urgent = self.urgent();
         if urgent.to_string() != self.to_string() {
             urgent.connect_checked(Some(&key)).await?;
         }
-        let shared = Arc::new(Shared::new(key));
+        let shared = Arc::new(Shared::new(key, has_single));
         let mut lanes = Vec::new();
         let mut lane = |database: &Database, patience| {
             let (queue, requests) = mpsc::unbounded_channel();

@@ -32,6 +32,10 @@ const KEEP: Duration = Duration::from_secs(3600);
 const OUT_OF_ORDER: &str = "TP001";
 /// SQLSTATEs of collisions: unique violation, serialization failure and deadlock.
 const COLLISIONS: [&str; 3] = [UNIQUE_VIOLATION, "40001", "40P01"];
+/// Class of the SQLSTATEs of a missing function and a missing privilege.
+const UNUSABLE: &str = "42";
+/// Maximum number of changes for which `commit_batch_of_one` is quicker than `commit_batch`.
+const SINGLE_MAX: usize = 6;
 const DISK_FULL: &str = "53100";
 const LOCK_TIMEOUT: &str = "55P03";
 
@@ -128,6 +132,14 @@ impl Lane {
         changes.sort_unstable_by_key(|(_, change)| change.name());
         let has_copies = changes.iter().any(|(_, change)| is_copy(change));
         let purpose = if has_copies { Purpose::CommitWithCopies } else { Purpose::Commit };
+        let checks_absence = |it: &Change| matches!(it, Change::Check { expected: None, .. });
+        let is_simple = matches!(batch, [(changes, _)] if !changes.iter().any(checks_absence));
+        let mut single = (is_simple
+            && !has_copies
+            && count == changes.len()
+            && count <= SINGLE_MAX
+            && self.shared.has_single.load(Ordering::Relaxed))
+        .then(|| format!("SELECT {schema}.commit_batch_of_one($1, $2, $3, $4, $5, $6, $7, $8)"));
         let bytes: usize = changes.iter().map(|(_, change)| change.size()).sum();
         let patience = self.patience + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64);
         let (mut commits, mut actions, mut names) = (Vec::new(), Vec::<i16>::new(), Vec::new());
@@ -164,8 +176,21 @@ impl Lane {
                 (&contents as _, Type::BYTEA_ARRAY),
             ];
             attempts += 1;
-            let statement = Statement { sql: &sql, parameters: &parameters, purpose, patience };
-            match self.execute(statement).await {
+            let (sql, checks_settings) = (single.as_ref().unwrap_or(&sql), single.is_some());
+            let statement =
+                Statement { sql, parameters: &parameters, purpose, checks_settings, patience };
+            let outcome = self.execute(statement).await;
+            let is_declined = |_: &mut String| match &outcome {
+                Ok(rows) => rows[0].get::<_, Option<Vec<i32>>>(0).is_none(),
+                Err(failure) => {
+                    matches!(failure, Failure::Aborted(code, _) if code.starts_with(UNUSABLE))
+                }
+            };
+            if single.take_if(is_declined).is_some() {
+                self.shared.has_single.store(false, Ordering::Relaxed);
+                continue;
+            }
+            match outcome {
                 Ok(rows) if rows.is_empty() => {
                     let reason =
                         "the table `states` has a new constraint, which must see each state";
@@ -210,6 +235,7 @@ impl Lane {
             sql: &sql,
             parameters: &parameters,
             purpose: Purpose::Commit,
+            checks_settings: false,
             patience: self.patience,
         };
         let lost: i64 = match self.execute(statement).await {

@@ -430,6 +430,24 @@ async fn published_schema_of_the_first_release_is_migrated() {
 }
 
 #[tokio::test]
+async fn single_commit_is_atomic_with_its_own_function_and_without_it() {
+    let Some(postgres) = Postgres::start() else { return };
+    let storage = open(&postgres, &postgres.url()).await;
+    assert!(storage.commit(create("z", "1")).await.unwrap());
+    for (name, sql) in [
+        ("a", "ALTER FUNCTION bank.commit_batch RENAME TO hidden"),
+        (
+            "b",
+            "ALTER FUNCTION bank.hidden RENAME TO commit_batch; DROP FUNCTION bank.commit_batch_of_one",
+        ),
+    ] {
+        postgres.sql(sql);
+        assert!(!storage.commit([create(name, "1"), create("z", "2")].concat()).await.unwrap());
+        assert!(storage.commit(create(name, "1")).await.unwrap());
+    }
+}
+
+#[tokio::test]
 async fn open_transaction_of_another_user_is_reported() {
     let Some(postgres) = Postgres::start() else { return };
     let storage = open(&postgres, &postgres.url()).await;
