@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(unreachable_pub, reason = "`pub` serves a method over HTTP")]
 
+mod creation;
 mod design;
 mod endings;
 mod machines;

@@ -30,6 +30,10 @@ pub(crate) enum Fault {
     Unwritten(&'static str),
     /// The next instance of an entity does not know who has called for its promises.
     ForgottenCallers,
+    /// A commit replaces the variables that it expects to be missing.
+    Overwriting,
+    /// Commits do not check the variables with this prefix.
+    Unchecked(&'static str),
 }
 
 #[derive(Clone)]
@@ -38,6 +42,7 @@ pub(crate) struct Unreliable {
     /// `None`: the storage is quick and reliable again.
     chance: Arc<Mutex<Option<StdRng>>>,
     fault: Option<Fault>,
+    read_delay: Duration,
 }
 
 fn position(bytes: &[u8], text: &str) -> Option<usize> {
@@ -50,7 +55,13 @@ impl Unreliable {
             memory,
             chance: Arc::new(Mutex::new(Some(StdRng::seed_from_u64(seed)))),
             fault,
+            read_delay: Duration::ZERO,
         }
+    }
+
+    /// Delays the answers to reads of records, which may thus be outdated.
+    pub(crate) fn answering_reads_after(self, read_delay: Duration) -> Unreliable {
+        Unreliable { read_delay, ..self }
     }
 
     pub(crate) fn repair(&self) {
@@ -103,8 +114,16 @@ impl Unreliable {
 
 impl Storage for Unreliable {
     fn get(&self, name: &str) -> Outcome<Option<Entry>> {
-        let own = self.clone();
-        self.memory.get(name).map(move |found| Ok(found?.map(|entry| own.altered(entry)))).boxed()
+        let (own, read) = (self.clone(), self.memory.get(name));
+        let is_delayed = !self.read_delay.is_zero() && name.starts_with("entities/");
+        async move {
+            let found = read.await?;
+            if is_delayed {
+                sleep(own.read_delay).await;
+            }
+            Ok(found.map(|entry| own.altered(entry)))
+        }
+        .boxed()
     }
 
     fn names(&self) -> Outcome<Vec<String>> {
@@ -120,7 +139,16 @@ impl Storage for Unreliable {
         if let Some(Fault::Unwritten(prefix)) = self.fault {
             changes.retain(|change| !change.name().starts_with(prefix));
         }
+        if let Some(Fault::Unchecked(prefix)) = self.fault {
+            changes
+                .retain(|it| !matches!(it, Change::Check { name, .. } if name.starts_with(prefix)));
+        }
         async move {
+            for change in changes.iter_mut().filter(|_| own.fault == Some(Fault::Overwriting)) {
+                if let Change::Set { entry, expected: expected @ None } = change {
+                    *expected = own.memory.get(&entry.name).await?.map(|found| found.version);
+                }
+            }
             let (apart, rest): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|it| own.is_apart(it));
             sleep(Duration::from_millis(own.below(100))).await;

@@ -16,6 +16,7 @@ use crate::host::store::Store;
 use crate::instance::timers::attempt::{Attempt, StepOutcome};
 use crate::routing::error::EntityError;
 use crate::routing::protocol::{FromWorker, ToWorker};
+use crate::storage::erasing::commit_each;
 
 /// Timeout for reaching an entity.
 const ASK: Duration = Duration::from_secs(3);
@@ -36,6 +37,8 @@ pub struct StepQueue {
     version: String,
     /// The entries whose claims have no answer, each with the time of its next claim. The worker may have these steps.
     unanswered: BTreeMap<String, (Instant, Entry)>,
+    /// Entries whose steps no longer wait. Usually another worker was faster, and they are already removed.
+    obsolete: Vec<Entry>,
     /// Last time at which another worker was faster. `None`: never.
     collided: Option<Instant>,
 }
@@ -115,6 +118,7 @@ impl Store {
             worker: worker.into(),
             version: version.to_owned(),
             unanswered: BTreeMap::new(),
+            obsolete: Vec::new(),
             collided: None,
         }
     }
@@ -123,31 +127,47 @@ impl Store {
 impl StepQueue {
     /// Claims one of the oldest steps.
     pub async fn claim(&mut self) -> Result<Claim, StorageError> {
+        self.claim_beside(None).await
+    }
+
+    /// Like [`claim`](StepQueue::claim), while the result of an attempt is being delivered.
+    pub async fn claim_beside(&mut self, ended: Option<&Attempt>) -> Result<Claim, StorageError> {
         let due = self.unanswered.values().filter(|(from, _)| *from <= Instant::now());
         let mut entries = Vec::from_iter(due.map(|(_, entry)| entry.clone()).take(1));
         // With short steps, all workers would otherwise claim the same one again.
         let is_contended =
             entries.is_empty() && self.collided.is_some_and(|at| at.elapsed() < PAUSE);
         let storage = self.store.entity_store().storage.clone();
-        let page = storage.page(&self.prefix, "", CHOICE + self.unanswered.len()).await?.entries;
+        let page = storage
+            .page(&self.prefix, "", CHOICE + self.unanswered.len() + self.obsolete.len())
+            .await?
+            .entries;
+        let (remaining, page) = page.into_iter().partition(|it| self.obsolete.contains(it));
+        self.obsolete.clear();
+        self.remove(remaining).await;
         entries.extend(page.into_iter().filter(|it| !self.unanswered.contains_key(&it.name)));
+        // Its entity would take the claim for a repeat, and assign the same attempt again.
+        entries.retain(|it| ended.is_none_or(|ended| ended.idempotency_key != step_of(&it.name).1));
         let any = |entries: &[Entry]| libproc::env::random() as usize % entries.len().max(1);
         let (mut index, mut found) = (if is_contended { any(&entries) } else { 0 }, Claim::Empty);
         while index < entries.len() {
             let entry = entries.remove(index);
-            self.unanswered.remove(&entry.name);
+            let is_fresh = self.unanswered.remove(&entry.name).is_none();
+            let removable = is_fresh.then(|| (entry.name.clone(), entry.version));
             let (attempt, version) = (self.attempt(&entry), self.version.clone());
-            let answer = attempt.ask_as_worker(FromWorker::Claim { version }, ASK).await;
+            let answer =
+                attempt.ask_as_worker(FromWorker::Claim { version, entry: removable }, ASK).await;
             match answer {
                 Ok((_, ToWorker::OtherVersion)) => found = Claim::OtherVersion,
-                Ok((_, answer)) => {
-                    // If this fails, the next claim of the entry removes it.
-                    let removal = Change::Expunge { name: entry.name, expected: entry.version };
-                    let _ = storage.commit(vec![removal]).await;
-                    if let ToWorker::Assigned { attempt: number, body, trace } = answer {
-                        let attempt = Attempt { number, trace, ..attempt };
-                        return Ok(Claim::Assigned(Assignment { attempt, body: body.into_vec() }));
+                Ok((_, ToWorker::Assigned { attempt: number, body, trace, is_dequeued })) => {
+                    if !is_dequeued {
+                        self.remove(vec![entry]).await;
                     }
+                    let attempt = Attempt { number, trace, ..attempt };
+                    return Ok(Claim::Assigned(Assignment { attempt, body: body.into_vec() }));
+                }
+                Ok((_, ToWorker::Unassigned)) => {
+                    self.obsolete.push(entry);
                     (index, self.collided) = (any(&entries), Some(Instant::now()));
                     continue;
                 }
@@ -158,7 +178,16 @@ impl StepQueue {
             }
             index = 0;
         }
+        let obsolete = std::mem::take(&mut self.obsolete);
+        self.remove(obsolete).await;
         Ok(found)
+    }
+
+    /// Removes entries of the queue. If this fails, the next claim of an entry does it.
+    async fn remove(&self, entries: Vec<Entry>) {
+        let removal = |entry: Entry| Change::Expunge { name: entry.name, expected: entry.version };
+        let removals = Vec::from_iter(entries.into_iter().map(removal));
+        let _ = commit_each(&*self.store.entity_store().storage, &removals).await;
     }
 
     fn attempt(&self, entry: &Entry) -> Attempt {

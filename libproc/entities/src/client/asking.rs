@@ -24,7 +24,7 @@ use crate::instance::kind::has_promises;
 use crate::node::reply_sizes;
 use crate::routing::error::EntityError;
 use crate::routing::protocol::NotStarted;
-use crate::routing::router::Router;
+use crate::routing::router::{Reason, Router};
 
 /// Longest time limit. Longer ones, such as `Duration::MAX`, would overflow the clock.
 const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
@@ -276,7 +276,7 @@ impl<'a> Sending<'a> {
     ) -> Result<(), EntityError> {
         let mut misses = 0;
         loop {
-            let located = router.locate_after(misses, key, self.until).await?;
+            let located = router.locate_for(Reason::Call, misses, key, self.until).await?;
             misses += 1;
             let asked =
                 ask.attempt(router.node(), &located.upid, self.attempt(router, &located.upid));

@@ -47,7 +47,7 @@ use crate::node::passivation::Seat;
 use crate::routing::protocol::{Hosting, NotStarted, host_id};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::Lease;
-use crate::storage::opening::{Opening, Ownership};
+use crate::storage::opening::{Opening, Ownership, Takeover};
 use crate::storage::stuck::{Stuck, Work};
 use backfill::Backfill;
 use closing::Closing;
@@ -75,6 +75,8 @@ pub(crate) struct Kind {
     /// False for entities that exist only in the memory of their host. The store of each host then only
     /// knows its own entities.
     pub(crate) is_stored: bool,
+    /// True for `#[entity]`, whose methods have no effect before their commit.
+    pub(crate) has_methods: bool,
     pub(crate) readable: Arc<Readable>,
     pub(crate) make: Make,
     pub(crate) program: Arc<Program>,
@@ -110,6 +112,8 @@ enum Entity {
     Starting {
         /// 0: this host does not own it yet.
         epoch: u64,
+        /// `None`: the entity is not opened yet.
+        lease: Option<Arc<Lease>>,
         waiting: Waiting,
         /// Hosts that cannot run the entity.
         refused: Vec<SocketAddr>,
@@ -168,6 +172,7 @@ impl Host {
         key: String,
         waiting: Waiting,
         mut refused: Vec<SocketAddr>,
+        takeover: Takeover,
         ctx: &mut Context<Self>,
     ) {
         let now = Instant::now();
@@ -193,7 +198,8 @@ impl Host {
             self.placement.home_of(&key, &refused).is_some_and(is_elsewhere);
         let kept = self.parking.take(&key);
         let epoch = kept.map_or(0, |kept| kept.epoch);
-        let starting = Entity::Starting { epoch, waiting, refused, unreadable: None };
+        let takeover = kept.map_or(takeover, Takeover::Kept);
+        let starting = Entity::Starting { epoch, lease: None, waiting, refused, unreadable: None };
         self.entities.insert(key.clone(), starting);
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let readable = self.kind.readable.clone();
@@ -203,7 +209,7 @@ impl Host {
             let seat = entity_store.residents.admit(may_stop).await?;
             let opened = match earlier.await {
                 Some(host) => Ok(Opening::Elsewhere(host)),
-                None => entity_store.open(names, &lease, kept, &readable).await,
+                None => entity_store.open(names, &lease, takeover, &readable).await,
             };
             if lease.is_suspended() && matches!(opened, Ok(Opening::Opened(_))) {
                 lease.resumed().await;
@@ -259,8 +265,8 @@ impl Host {
                 return self.not_started(&key, &Err(why), ctx);
             }
         };
-        if let Some(Entity::Starting { epoch, .. }) = self.entities.get_mut(&key) {
-            *epoch = opened.journal.epoch();
+        if let Some(Entity::Starting { epoch, lease: used, .. }) = self.entities.get_mut(&key) {
+            (*epoch, *used) = (opened.journal.epoch(), Some(lease.clone()));
         }
         let (store, host) = (self.entity_store.clone(), Box::new(ctx.local()));
         let program = self.kind.program.clone();
@@ -399,10 +405,17 @@ impl Host {
         ctx: &mut Context<Self>,
         then: impl FnOnce(&mut Self, &str, &mut Context<Self>) + Send + 'static,
     ) {
-        self.entities.insert(key.clone(), Entity::Leaving { waiting: Vec::new() });
+        let lease = match self.entities.insert(key.clone(), Entity::Leaving { waiting: Vec::new() })
+        {
+            Some(Entity::Starting { lease, .. }) => lease,
+            Some(Entity::Running(running)) => Some(running.lease),
+            Some(Entity::Leaving { .. }) | None => None,
+        };
         let (entity_store, names) = (self.entity_store.clone(), Names::new(self.kind.name, &key));
         let replies_ms = self.kind.readable.replies_ms;
-        let released = async move { entity_store.release(&names, epoch, replies_ms).await };
+        let released = async move {
+            entity_store.release(&names, (epoch, lease.as_deref()), replies_ms).await
+        };
         ctx.defer_movable(released, move |host, released, ctx| {
             // Without a lease, all entities fail alike, and its loss has been logged.
             let has_lease = host.lease.borrow().as_ref().is_some_and(|lease| lease.is_valid());
@@ -419,7 +432,7 @@ impl Host {
         if let Some(Entity::Leaving { waiting }) = self.entities.remove(&key)
             && !waiting.is_empty()
         {
-            self.start(key, waiting, Vec::new(), ctx);
+            self.start(key, waiting, Vec::new(), Takeover::Immediate, ctx);
         }
         self.end_if_closed(ctx);
     }

@@ -13,6 +13,7 @@ use crate::routing::protocol::{
     Admission, Admit, CountSubscribers, Find, IsRunning, Join, Joined, KeepRunning, Leave,
     ListKeys, NotStarted, OpenOutbox, Progress, Reindex, ReportStatus, ReportTask, ToWorker, Work,
 };
+use crate::storage::opening::Takeover;
 
 /// Maximum number of keys in one reply.
 const KEYS_MAX: u32 = 10_000;
@@ -20,7 +21,11 @@ const KEYS_MAX: u32 = 10_000;
 impl Handler<Find> for Host {
     type Result = Later<Result<SocketAddr, NotStarted>>;
     fn handle(&mut self, find: Find, ctx: &mut Context<Self>) -> Self::Result {
-        let Find { key, refused, continues } = find;
+        let Find { key, refused, continues, is_for_call } = find;
+        let takeover = match is_for_call && self.kind.has_methods && self.kind.is_stored {
+            true => Takeover::WithCall,
+            false => Takeover::Immediate,
+        };
         if continues {
             self.needed(&key, ctx);
         }
@@ -38,7 +43,7 @@ impl Handler<Find> for Host {
                 let home = self.placement.home_of(&key, &refused);
                 match home.filter(|home| *home != own) {
                     Some(home) if !self.kind.is_stored => answer.send(Ok(home)),
-                    Some(_) | None => self.start(key, vec![answer], refused, ctx),
+                    Some(_) | None => self.start(key, vec![answer], refused, takeover, ctx),
                 }
             }
         }

@@ -359,6 +359,7 @@ impl Store {
         let kind = Kind {
             name: A::KIND,
             is_stored,
+            has_methods: A::METHODS.is_some(),
             readable: Arc::new(kind::readable::<A>()),
             make,
             program: self.program.clone(),

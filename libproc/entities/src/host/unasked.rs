@@ -6,6 +6,7 @@ use libproc::prelude::*;
 use tokio::time::Instant;
 
 use super::Host;
+use crate::storage::opening::Takeover;
 
 /// Timeout for starting an entity that may belong to another host.
 const START: Duration = Duration::from_secs(5);
@@ -20,7 +21,7 @@ impl Host {
         let missing: Vec<String> = self.always.iter().filter(missing).cloned().collect();
         for key in missing {
             if !self.pauses.has_failed(&key) {
-                self.start(key, Vec::new(), Vec::new(), ctx);
+                self.start(key, Vec::new(), Vec::new(), Takeover::Immediate, ctx);
                 continue;
             }
             self.start_anywhere(key, ctx);

@@ -74,6 +74,7 @@ impl<A: Entity> Inner<A> {
 impl<A: Entity> Shell<A> {
     /// An entity that closes drops the request, and its sender then asks the next instance.
     pub(crate) fn handle_request(&mut self, request: HostRequest, ctx: &mut Context<Self>) {
+        self.create_record(ctx);
         match request {
             _ if self.inner.life.is_closing() => {}
             HostRequest::OpenOutbox(open, answer) => {

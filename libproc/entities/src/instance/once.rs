@@ -146,7 +146,7 @@ impl<A: Entity> Inner<A> {
     }
 
     /// Returns an answer that fails when all changes so far are stored.
-    fn fail_after_write<R: Send + 'static>(
+    pub(super) fn fail_after_write<R: Send + 'static>(
         &mut self,
         error: AskError,
         ctx: &mut Context<Shell<A>>,

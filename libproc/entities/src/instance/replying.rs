@@ -127,6 +127,10 @@ impl<A: Entity> Inner<A> {
             Ok(reply) => reply,
             Err(error) => {
                 self.end_refused(run, &error);
+                // The error may result from the default state of an entity that another host has created.
+                if self.journal.is_tentative() && error != AskError::NoProcess {
+                    return self.fail_after_write(error, ctx);
+                }
                 return Soon::Later(Later::failed(error));
             }
         };

@@ -5,6 +5,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use libproc::__private::refusal_of;
 use libproc::prelude::*;
@@ -33,6 +34,9 @@ use crate::node::meters::Meter;
 use crate::node::passivation::Seat;
 use crate::storage::journal::Journal;
 use crate::storage::opening::Opened;
+
+/// Time after which a new entity creates its record although its first call has not arrived.
+const TENTATIVE: Duration = Duration::from_secs(1);
 
 /// Numbers of held actions, queued handlers and pending work before a handler.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -149,6 +153,7 @@ impl<A: Entity> Shell<A> {
         ctx: &mut Context<Self>,
         act: impl FnOnce(&mut A, &mut Scope<'_, A>) -> R,
     ) -> Result<R, AskError> {
+        self.inner.journal.require_record();
         self.inner.journal.begin();
         self.run(ctx, act)
     }
@@ -347,8 +352,9 @@ impl<A: Entity> Actor for Shell<A> {
         }
         self.inner.journal.follow_clock(self.inner.site.now_ms(), None);
         self.inner.activity.timers().set_running(Running::Start);
+        self.inner.journal.begin();
         // An error means that the entity stops.
-        let _ = self.enter(ctx, |state, scope| {
+        let _ = self.run(ctx, |state, scope| {
             state.started(scope);
             scope.inner.update_indexes(state);
         });
@@ -390,6 +396,9 @@ impl<A: Entity> Actor for Shell<A> {
             Controls { close, wake, follow_clock, request },
         ));
         ctx.after(A::IDLE, Self::close_if_idle);
+        if self.inner.journal.is_tentative() {
+            ctx.after(TENTATIVE, Self::create_record);
+        }
     }
 }
 

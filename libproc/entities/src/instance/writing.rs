@@ -19,7 +19,7 @@ use crate::instance::entity::Entity;
 use crate::instance::life;
 use crate::instance::shell::{Inner, Shell};
 use crate::routing::{followers, router};
-use crate::storage::commit::{commit, refusal};
+use crate::storage::commit::{Verdict, decide, refusal};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Write;
 use crate::storage::timer_index::earlier;
@@ -32,7 +32,7 @@ pub(crate) const HELD_MAX: usize = 65_536;
 /// A reply or message that is held back until the events before it are stored.
 pub(crate) type Held<A> = Box<dyn FnOnce(&mut Inner<A>, &mut Context<Shell<A>>) + Send>;
 
-/// A write, and whether it has succeeded.
+/// A write, and whether it has succeeded. After a conflict, it has [`Write::creates`] only if it was never applied.
 pub(crate) type Written = (Result<bool, StorageError>, Write);
 
 /// Drops held actions. The asks whose replies are among them fail with `error`.
@@ -123,6 +123,14 @@ impl<A: Entity> Inner<A> {
 }
 
 impl<A: Entity> Shell<A> {
+    /// Starts the write that creates the record, if that is missing.
+    pub(crate) fn create_record(&mut self, ctx: &mut Context<Self>) {
+        if self.inner.journal.is_tentative() {
+            self.inner.journal.require_record();
+            self.write(ctx);
+        }
+    }
+
     /// Starts the next write, if there are events to store. If everything is stored, stops the entity if that was
     /// requested, or begins the next `async` handler.
     pub(crate) fn write(&mut self, ctx: &mut Context<Self>) {
@@ -138,6 +146,10 @@ impl<A: Entity> Shell<A> {
             ctx.defer_movable(self.inner.store(write), |shell, written, ctx| {
                 // The work that has waited for this write may belong to other requests.
                 let _trace = StoredTrace::NONE.enter();
+                if matches!(written.0, Ok(false)) && written.1.creates.is_some() {
+                    fail_held(shell.inner.backlog.take_held(), AskError::NoProcess);
+                    return ctx.terminate();
+                }
                 let is_undone = A::SQL && shell.end_trial(&written.0, ctx);
                 if !is_undone && let Err(why) = shell.inner.written(written, ctx) {
                     return ctx.fail(why);
@@ -167,7 +179,7 @@ fn store(
     entity_store: Arc<EntityStore>,
     kind: &'static str,
     version: u32,
-    write: Write,
+    mut write: Write,
 ) -> BoxFuture<'static, Written> {
     Box::pin(async move {
         let storage = &*entity_store.storage;
@@ -179,12 +191,29 @@ fn store(
         }
         let stored = match write.removes.as_deref() {
             Some((names, record, erase)) => {
+                if let Some(condition) = write.creates.as_deref() {
+                    let created =
+                        entity_store.create_blank((names, record), write.was, condition, PATIENCE);
+                    let created = Box::pin(created).await;
+                    if !matches!(created, Ok(true)) {
+                        return (created, write);
+                    }
+                    write.creates = None;
+                }
                 let erase = (record.batches_until_ms > 0).then_some(*erase);
                 Box::pin(entity_store.remove(names, record, write.was, &write.changes, erase)).await
             }
             None => {
-                let versions = (Some(write.was), Some(write.becomes));
-                commit(storage, &write.changes, write.record(), versions, PATIENCE).await
+                let versions = (write.creates.is_none().then_some(write.was), Some(write.becomes));
+                let verdict =
+                    decide(storage, &write.changes, write.record(), versions, PATIENCE).await;
+                if let (Some(condition), Ok(Verdict::Conflict | Verdict::Overtaken)) =
+                    (&write.creates, &verdict)
+                {
+                    entity_store.note_lost_creation(condition);
+                }
+                write.creates.take_if(|_| matches!(verdict, Ok(Verdict::Overtaken)));
+                verdict.map(|verdict| verdict == Verdict::Applied)
             }
         };
         if let (Some(time_ms), Ok(true)) = (write.earlier_index, &stored) {

@@ -15,13 +15,15 @@ protocol! {
     pub(crate) protocol Hosting {
         /// Starts the entity with this key, unless another node runs it. Returns the address of the
         /// node that runs it. `refused` are the hosts that cannot run it. `continues` is true if a request in
-        /// progress on a closing node needs the entity.
+        /// progress on a closing node needs the entity. `is_for_call` is true if an ask follows at once.
         message Find {
             key: String,
             #[serde(default)]
             refused: Vec<SocketAddr>,
             #[serde(default)]
             continues: bool,
+            #[serde(default)]
+            is_for_call: bool,
         } -> Result<SocketAddr, NotStarted>;
         /// Returns true if this host runs the entity with this key, or is about to. Only for entities
         /// without stored state.
@@ -109,7 +111,12 @@ pub(crate) enum Joined {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum FromWorker {
     /// Assigns a queued step to a worker of this version.
-    Claim { version: String },
+    Claim {
+        version: String,
+        /// The step's entry in the queue, which the entity may remove in the same commit. `None`: it may be outdated.
+        #[serde(default)]
+        entry: Option<(String, state::Version)>,
+    },
     /// Asks whether this attempt is still wanted.
     Check { attempt: u32 },
     /// Ends this attempt with its encoded result, or with the text of its error.
@@ -125,6 +132,9 @@ pub(crate) enum ToWorker {
         body: ByteBuf,
         #[serde(default, skip_serializing_if = "StoredTrace::is_none")]
         trace: StoredTrace,
+        /// True if the entity has removed the entry of the claim.
+        #[serde(default)]
+        is_dequeued: bool,
     },
     /// The step does not wait, and the worker does not have it.
     Unassigned,

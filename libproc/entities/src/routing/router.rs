@@ -51,6 +51,15 @@ pub(crate) struct Router {
     wakes: [Semaphore; 2],
 }
 
+/// The reason for starting an entity.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// An ask, which is sent again if the entity ends without handling it.
+    Call,
+    /// For example a post. If that ends the host, the next one must find the record in order to count the attempts.
+    Other,
+}
+
 /// Locations of entities by key, and who is looking for others.
 struct Known {
     /// Locations used since `since`, and those used before.
@@ -285,8 +294,19 @@ impl Router {
 
     /// Like [`locate`](Router::locate), for a caller that has missed the entity this many times. The first miss
     /// is usually an outdated address. After further ones, the search begins with a pause.
-    pub(crate) async fn locate_after<'a>(
+    pub(crate) fn locate_after<'a>(
         &'a self,
+        misses: u32,
+        key: &'a str,
+        until: Instant,
+    ) -> impl Future<Output = Result<Located<'a>, EntityError>> {
+        self.locate_for(Reason::Other, misses, key, until)
+    }
+
+    /// Like [`locate_after`](Router::locate_after), with the reason for a start.
+    pub(crate) async fn locate_for<'a>(
+        &'a self,
+        reason: Reason,
         misses: u32,
         key: &'a str,
         until: Instant,
@@ -317,7 +337,7 @@ impl Router {
                 if misses > 1 {
                     Box::pin(sleep(AGAIN)).await; // within the turn, so that messages keep their order
                 }
-                Box::pin(self.find(key, until)).await?
+                Box::pin(self.find_for(reason, key, until)).await?
             }
         };
         let _turn = Some(turn);
@@ -326,6 +346,15 @@ impl Router {
 
     /// Starts an entity unless it is running, and returns its address.
     pub(crate) async fn find(&self, key: &str, until: Instant) -> Result<Upid, EntityError> {
+        self.find_for(Reason::Other, key, until).await
+    }
+
+    async fn find_for(
+        &self,
+        reason: Reason,
+        key: &str,
+        until: Instant,
+    ) -> Result<Upid, EntityError> {
         let invalid =
             |_| EntityError::InvalidKey(unescape(key).chars().take(libproc::ID_MAX).collect());
         let id = entity_id(self.kind, key);
@@ -346,7 +375,7 @@ impl Router {
             // Ask the host that another host has named, otherwise each host in turn.
             let next = order.get((look - first_look) as usize % order.len().max(1)).copied();
             if let Some(host) = said.take().or(next) {
-                let answer = self.ask(host, key, &refused, until).await;
+                let answer = self.ask(host, (reason, key), &refused, until).await;
                 if answer.is_err() && lost::is_lost(&self.node, host) {
                     first_look = look + 1; // continues with the host to which the entity now belongs
                 }
@@ -405,13 +434,17 @@ impl Router {
     async fn ask(
         &self,
         host: SocketAddr,
-        key: &str,
+        (reason, key): (Reason, &str),
         refused: &[SocketAddr],
         until: Instant,
     ) -> Result<Result<SocketAddr, NotStarted>, AskError> {
         let host = self.host(host)?;
-        let find =
-            Find { key: key.to_owned(), refused: refused.to_owned(), continues: self.is_closing() };
+        let find = Find {
+            key: key.to_owned(),
+            refused: refused.to_owned(),
+            continues: self.is_closing(),
+            is_for_call: reason == Reason::Call,
+        };
         let until = until.min(Instant::now() + FIND);
         tokio::select! {
             biased; // the same order in each run of a simulation

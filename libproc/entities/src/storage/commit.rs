@@ -27,28 +27,51 @@ pub(crate) async fn commit(
     storage: &dyn Storage,
     changes: &Arc<[Change]>,
     name: &str,
-    (was, becomes): (Option<Version>, Option<Version>),
+    versions: (Option<Version>, Option<Version>),
     patience: Duration,
 ) -> Result<bool, StorageError> {
+    Ok(decide(storage, changes, name, versions, patience).await? == Verdict::Applied)
+}
+
+/// The outcome of a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Applied,
+    /// No attempt was applied.
+    Conflict,
+    /// Another client has changed the variable, possibly after an attempt whose answer was lost.
+    Overtaken,
+}
+
+/// Like [`commit`], with the kind of a conflict.
+pub(crate) async fn decide(
+    storage: &dyn Storage,
+    changes: &Arc<[Change]>,
+    name: &str,
+    (was, becomes): (Option<Version>, Option<Version>),
+    patience: Duration,
+) -> Result<Verdict, StorageError> {
     let until = Instant::now() + patience;
     let mut is_first = true;
     loop {
         let committed = timeout_at(until, storage.commit_shared(changes)).await;
         let committed = match committed.unwrap_or_else(|_| Err(timed_out(storage))) {
-            Ok(true) => return Ok(true),
+            Ok(true) => return Ok(Verdict::Applied),
             Err(StorageError::Full) if is_first => return Err(StorageError::Full),
             Err(error) if refusal(&error).is_some() => return Err(error),
             // An earlier attempt may still arrive.
             Err(full @ StorageError::Full) => Err(StorageError::Unknown(Arc::new(full))),
             other => other,
         };
+        let conflict =
+            if is_first && committed.is_ok() { Verdict::Conflict } else { Verdict::Overtaken };
         is_first = false;
         let found = timeout(ANSWER, storage.get(name)).await;
         let found = found.unwrap_or_else(|_| Err(timed_out(storage)));
         let error = match (found.map(|entry| entry.map(|entry| entry.version)), committed) {
-            (Ok(version), _) if version == becomes => return Ok(true),
-            (Ok(version), _) if version != was => return Ok(false),
-            (Ok(_), Ok(_)) => return Ok(false), // another variable has changed
+            (Ok(version), _) if version == becomes => return Ok(Verdict::Applied),
+            (Ok(version), _) if version != was => return Ok(conflict),
+            (Ok(_), Ok(_)) => return Ok(conflict), // another variable has changed
             (Ok(_), Err(error)) | (Err(error), _) => error,
         };
         if Instant::now() >= until {

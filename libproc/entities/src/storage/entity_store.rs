@@ -53,6 +53,8 @@ pub(crate) struct EntityStore {
     routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
     /// Last known content of the variables that [`Names::removed`](crate::forms::record::Names::removed) names.
     pub(crate) removed: Mutex<BTreeMap<String, Removed>>,
+    /// Time of the last [conflict](EntityStore::note_lost_creation). `None`: there was none.
+    pub(crate) lost_creation: Mutex<Option<tokio::time::Instant>>,
     /// Names of the records with a [refusal](EntityStore::note_refusal).
     pub(crate) refused: Mutex<BTreeSet<String>>,
     /// See [`EntityStore::read_constraints`].
@@ -106,6 +108,7 @@ impl EntityStore {
             sightings: Mutex::default(),
             routers: Mutex::default(),
             removed: Mutex::default(),
+            lost_creation: Mutex::default(),
             refused: Mutex::default(),
             constraints: Arc::default(),
             noted: Mutex::default(),

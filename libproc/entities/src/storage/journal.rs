@@ -1,6 +1,7 @@
 //! The journal of an entity: tracks which events are stored and which must be written next.
 //! Performs no I/O: writes are returned as changes.
 
+mod creation;
 mod derived;
 mod overflow;
 mod pending;
@@ -55,6 +56,8 @@ pub(crate) struct Journal {
     record: Record,
     /// Includes the write in progress, because no other one follows if it fails.
     stored: Stored,
+    /// See [`Write::creates`]. `None`: the record exists.
+    creation: Option<Box<Change>>,
     /// Schema of this node's version of the entity. `None` if it does not know all stored fields, so
     /// that a snapshot would lose some.
     schema: Option<ByteBuf>,
@@ -182,6 +185,8 @@ pub(crate) struct Write {
     pub(crate) changes: Arc<[Change]>,
     pub(crate) was: Version,
     pub(crate) becomes: Version,
+    /// The condition on which this write creates the record. `None`: the record exists, with the version `was`.
+    pub(crate) creates: Option<Box<Change>>,
     up_to: u64,
     /// The entity's new entry in the index of timers of level 1. `None`: that index does not change.
     pub(crate) earlier_index: Option<Option<u64>>,
@@ -217,6 +222,7 @@ impl Journal {
         let published = record.published;
         Journal {
             replies,
+            creation: None,
             others: Vec::new(),
             has_forgotten: false,
             has_had_tasks: record.work.values().any(|work| work.task_id().is_some()),
@@ -573,12 +579,20 @@ impl Journal {
         self.record.set_format(level);
         let record = self.record.to_bytes();
         stored.sizes.record = record.len();
-        changes.push(set(&self.names.record, stored.record, record, Some(was)));
+        let creates = self.creation.clone();
+        changes.extend(creates.as_deref().cloned());
+        changes.push(set(
+            &self.names.record,
+            stored.record,
+            record,
+            creates.is_none().then_some(was),
+        ));
         self.stored = stored;
         Some(Write {
             changes: changes.into(),
             was,
             becomes: self.stored.record,
+            creates,
             up_to,
             earlier_index: self.update_earlier_index(level),
             removes: None,
@@ -655,6 +669,7 @@ impl Journal {
             receivers,
             was: self.stored.record,
             becomes: stored.record,
+            creates: self.creation.clone(),
             up_to: self.length,
             earlier_index: self.earlier_due_ms.map(|_| None),
             removes: Some(Box::new((names.clone(), self.record.clone(), self.erases.0))),
@@ -696,6 +711,7 @@ impl Journal {
     /// Records that a write has succeeded.
     pub(crate) fn written(&mut self, write: &Write) {
         self.stored_length = write.up_to;
+        self.creation = None;
         self.is_writing = false;
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod catalog;
 pub(crate) mod checked_builds;
 pub(crate) mod commit;
 pub(crate) mod constraints;
+mod creation;
 pub(crate) mod entity_store;
 pub(crate) mod erasing;
 pub(crate) mod error;

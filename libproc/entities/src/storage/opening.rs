@@ -43,6 +43,23 @@ pub(crate) struct Removed {
     version: Option<Version>,
 }
 
+impl Removed {
+    pub(crate) fn exists(&self) -> bool {
+        self.version.is_some()
+    }
+}
+
+/// How this node becomes the owner of an entity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Takeover {
+    /// By a write before the entity starts.
+    Immediate,
+    /// Like `Immediate`, but a missing record may be [created by the first call](crate::storage::creation).
+    WithCall,
+    /// Without a write, if the record still shows this ownership.
+    Kept(Ownership),
+}
+
 /// An entity owned by this node: its journal, and the data to restore its state.
 pub(crate) struct Opened {
     pub(crate) journal: Journal,
@@ -75,19 +92,24 @@ pub(crate) enum Opening {
 }
 
 impl EntityStore {
-    /// Makes this node the owner of an entity, unless the current owner may still be running it. Writes nothing if
-    /// the record still shows the ownership that was `kept`.
+    /// Makes this node the owner of an entity, unless the current owner may still be running it.
     pub(crate) async fn open(
         &self,
         names: Names,
         lease: &Lease,
-        kept: Option<Ownership>,
+        takeover: Takeover,
         readable: &Readable,
     ) -> Result<Opening, StorageError> {
         self.note_serving(&lease.id).await?;
         let (kind, key) = crate::forms::post::entity_of(&names.record);
         self.declare_indexes(kind, readable.indexes, &lease.id).await?;
         let constraints = if readable.has_json { self.read_constraints().await? } else { None };
+        let (kept, base) = match takeover {
+            Takeover::Kept(kept) => (Some(kept), None),
+            Takeover::WithCall if constraints.is_none() => (None, self.base_of_creation(&names)),
+            Takeover::WithCall | Takeover::Immediate => (None, None),
+        };
+        let mut creation = None;
         let (mut record, version, is_taken_over, is_new) = loop {
             let found = self.storage.get(&names.record).await?;
             let was = found.as_ref().map(|entry| entry.version);
@@ -110,7 +132,10 @@ impl EntityStore {
             }
             let mut changes = Vec::with_capacity(2);
             if was.is_none() {
-                let removed = self.removed(&names).await?;
+                let removed = match base {
+                    Some(removed) => removed,
+                    None => self.removed(&names).await?,
+                };
                 record.epoch = removed.epoch;
                 if readable.publishes && removed.epoch > 0 {
                     record.generation = Box::pin(generation(&*self.storage, (kind, key))).await?;
@@ -123,6 +148,10 @@ impl EntityStore {
             record.format = record.format.max(self.level().format(Level::One));
             record.owner = Some(Owner { lease: lease.id.clone(), address: lease.address });
             let becomes = Version::fresh();
+            if was.is_none() && base.is_some() {
+                creation = changes.pop();
+                break (record, becomes, false, true);
+            }
             changes.push(set(&names.record, becomes, record.to_bytes(), was));
             let versions = (was, Some(becomes));
             if commit(&*self.storage, &changes.into(), &names.record, versions, PATIENCE).await? {
@@ -130,14 +159,14 @@ impl EntityStore {
             }
             self.removed.lock().remove(&names.removed());
         };
-        // From here on, no other node can write the record or the snapshot.
+        // From here on, no other node can write the record or the snapshot, except by making a deferred creation fail.
         let batches = async {
             match self.now_ms() {
                 now_ms if now_ms > record.batches_until_ms => Ok(Vec::new()),
                 now_ms => replies::read(&*self.storage, &names, now_ms).await,
             }
         };
-        let version_of = async |name: Option<String>| match name {
+        let version_of = async |name: Option<String>| match name.filter(|_| creation.is_none()) {
             Some(name) => Ok(self.storage.get(&name).await?.map(|entry| entry.version)),
             None => Ok(None),
         };
@@ -213,6 +242,9 @@ impl EntityStore {
         let was_refused = self.refused.lock().remove(&names.record);
         let mut journal = Journal::new(names, record, stored, own_schema, replies);
         journal.continue_from(kept.map_or(0, |kept| kept.length));
+        if let Some(condition) = creation {
+            journal.defer_creation(condition);
+        }
         journal.set_level(self.level.clone());
         for (id, version, work) in pending {
             journal.load_pending(id, version, work);
@@ -340,11 +372,12 @@ impl EntityStore {
 
     /// Releases an entity, so that other nodes can start it immediately. Removes the record if the
     /// entity has not stored anything and awaits no reply. No effect if it was started again since. `replies_ms` is
-    /// that of [`Readable`].
+    /// that of [`Readable`]. `lease` is that of the instance, whose epoch another node gets too if it creates the record
+    /// first. `None`: the entity was parked.
     pub(crate) async fn release(
         &self,
         names: &Names,
-        epoch: u64,
+        (epoch, lease): (u64, Option<&Lease>),
         replies_ms: u64,
     ) -> Result<(), StorageError> {
         loop {
@@ -353,7 +386,8 @@ impl EntityStore {
             };
             let was = entry.version;
             let mut record = read(Some(entry))?;
-            if record.epoch != epoch || record.owner.take().is_none() {
+            let is_own = |owner: Owner| lease.is_none_or(|lease| lease.id == owner.lease);
+            if record.epoch != epoch || !record.owner.take().is_some_and(is_own) {
                 return Ok(());
             }
             let mut replies = Replies::new(replies_ms, Vec::new());
@@ -511,7 +545,10 @@ mod tests {
         let names = Names::new("cart", "a");
         // Leases missing from the store count as expired.
         let mut first = opened(
-            entity_store.open(names.clone(), &lease("1"), None, &readable(0)).await.unwrap(),
+            entity_store
+                .open(names.clone(), &lease("1"), Takeover::Immediate, &readable(0))
+                .await
+                .unwrap(),
         )
         .journal;
         first.append(vec![1]);
@@ -521,7 +558,10 @@ mod tests {
         first.append(vec![2]);
 
         let second = opened(
-            entity_store.open(names.clone(), &lease("2"), None, &readable(0)).await.unwrap(),
+            entity_store
+                .open(names.clone(), &lease("2"), Takeover::Immediate, &readable(0))
+                .await
+                .unwrap(),
         );
         assert_eq!((second.past.events.len(), second.journal.epoch()), (1, 2));
         let late = first.write(|| Some(Vec::new())).unwrap();
@@ -529,7 +569,8 @@ mod tests {
         let written = commit(&*storage, &late.changes, late.record(), versions, PATIENCE).await;
         assert!(!written.unwrap());
         // It cannot release an entity owned by another node either.
-        entity_store.release(&names, 1, 1000).await.unwrap();
+        entity_store.release(&names, (1, None), 1000).await.unwrap();
+        entity_store.release(&names, (2, Some(&lease("1"))), 1000).await.unwrap();
         let record = read(storage.get(&names.record).await.unwrap()).unwrap();
         assert_eq!(record.owner.unwrap().lease, "2");
     }
@@ -542,8 +583,9 @@ mod tests {
         let keys =
             Vec::from_iter((0..u32::MAX).map(|it| it.to_string()).filter(is_in_group).take(3));
         let open = async |key: &str| {
-            let opening =
-                store.open(Names::new("cart", key), &lease("1"), None, &readable(0)).await;
+            let opening = store
+                .open(Names::new("cart", key), &lease("1"), Takeover::Immediate, &readable(0))
+                .await;
             Position::start(opened(opening.unwrap()).journal.record().generation)
         };
         let is_valid =
@@ -585,7 +627,8 @@ mod tests {
         assert!(storage.commit(vec![earlier]).await.unwrap());
         let open = async |lease_id: &str, version| {
             let (lease, readable) = (lease(lease_id), readable(version));
-            let opening = entity_store.open(names.clone(), &lease, None, &readable).await;
+            let opening =
+                entity_store.open(names.clone(), &lease, Takeover::Immediate, &readable).await;
             opening.unwrap()
         };
 

@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use entities::__private::{Assignment, Claim};
+use entities::__private::{Assignment, Claim, StepQueue};
 use entities::Store;
-use futures_util::future::OptionFuture;
+use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture};
 use libproc::Node;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -61,8 +61,8 @@ impl Worker<'_> {
             || store.tasks(&ids).await.is_ok_and(|all| all.iter().any(|it| it.attempts == 0))
     }
 
-    /// Fails if the attempt still blocks its thread.
-    async fn run(&self, assignment: Assignment) -> Result {
+    /// Returns the future that delivers the result. Fails if the attempt still blocks its thread.
+    async fn run(&self, assignment: Assignment) -> Result<BoxFuture<'static, ()>> {
         let (WorkerStep { options, prepare, .. }, began) = (self.step, Instant::now());
         let mut prepared = prepare(options.name, &assignment.body);
         if let Some(running) = self.thread {
@@ -75,15 +75,41 @@ impl Worker<'_> {
         };
         let ended = OptionFuture::from(self.thread.map(watch::Sender::closed));
         let (took, has_ended) = (began.elapsed(), timeout(GRACE, ended).await.is_ok());
-        if let Some(outcome) = outcome {
-            let finished = assignment.finish(outcome, took);
-            match has_ended {
-                true => finished.await,
-                false => drop(timeout(POLL, finished).await),
-            }
+        let delivery = Box::pin(async move {
+            OptionFuture::from(outcome.map(|outcome| assignment.finish(outcome, took))).await;
+        });
+        if has_ended {
+            return Ok(delivery);
         }
-        let text = "an attempt still blocks 5 s after it was cancelled or has timed out, so its worker ends";
-        has_ended.then_some(()).ok_or_else(|| Error::new(text))
+        let _ = timeout(POLL, delivery).await;
+        Err(Error::new(
+            "an attempt still blocks 5 s after it was cancelled or has timed out, so its worker ends",
+        ))
+    }
+
+    /// Runs attempts while more steps wait. Claims each during the delivery of the previous result, so that the two
+    /// share a flush.
+    async fn run_series(
+        &self,
+        queue: &mut StepQueue,
+        first: Assignment,
+        is_open: impl Fn() -> bool,
+    ) -> Result {
+        let (mut ended, mut delivery) = (first.attempt.clone(), self.run(first).await?);
+        while is_open() {
+            let shared = delivery.shared();
+            // The next attempt could end this process, so it waits a little for the delivery.
+            let (claim, _) =
+                tokio::join!(queue.claim_beside(Some(&ended)), timeout(POLL, shared.clone()));
+            let Ok(Claim::Assigned(next)) = claim else {
+                shared.await;
+                return Ok(());
+            };
+            ended = next.attempt.clone();
+            delivery = tokio::join!(self.run(next), shared).0?;
+        }
+        delivery.await;
+        Ok(())
     }
 
     async fn send_heartbeats(&self, number: u64) -> Infallible {
@@ -109,12 +135,13 @@ impl Worker<'_> {
         let (began, mut idle_since) = (Instant::now(), Instant::now());
         // The second half of a short time limit is left for the last attempt.
         let limit = self.limit.unwrap_or(LONGEST);
-        while began.elapsed() < LIFE.min(limit / 2) && !self.client.is_stopping() {
+        let is_open = || began.elapsed() < LIFE.min(limit / 2) && !self.client.is_stopping();
+        while is_open() {
             changes.changed.mark_unchanged();
             let (claim, idle) = (queue.claim().await, idle_since.elapsed());
             match claim {
                 Ok(Claim::Assigned(assignment)) => {
-                    self.run(assignment).await?;
+                    self.run_series(&mut queue, assignment, is_open).await?;
                     idle_since = Instant::now();
                 }
                 Ok(Claim::OtherVersion) => break,

@@ -73,7 +73,8 @@ impl<A: Entity> Scope<'_, A> {
         let name = inner.journal.work_by_id(&step)?.0.clone();
         let current = inner.attempt_in(&name, &worker);
         match request {
-            FromWorker::Claim { version } => {
+            FromWorker::Claim { version, entry } => {
+                let mut is_dequeued = false;
                 if current.is_none() {
                     inner.journal.work(&name)?.is_queued().then_some(())?;
                     if version != inner.site.program().worker_version {
@@ -81,14 +82,25 @@ impl<A: Entity> Scope<'_, A> {
                     }
                     let attempt = inner.journal.attempts_of(&name).saturating_add(1);
                     inner.assign(&name, worker, attempt);
+                    // For a retry, the worker may have read the removed entry of an earlier attempt.
+                    if let Some((name, expected)) = entry.filter(|_| attempt == 1) {
+                        inner.journal.add(state::Change::Expunge { name, expected });
+                        is_dequeued = true;
+                    }
                 }
                 let Call { body, trace, .. } = inner.journal.whole_work(&name)?.call()?.clone();
-                Some(ToWorker::Assigned { attempt: inner.journal.attempts_of(&name), body, trace })
+                Some(ToWorker::Assigned {
+                    attempt: inner.journal.attempts_of(&name),
+                    body,
+                    trace,
+                    is_dequeued,
+                })
             }
             FromWorker::Check { attempt } => (current? == attempt).then(|| ToWorker::Assigned {
                 attempt,
                 body: ByteBuf::new(),
                 trace: StoredTrace::NONE,
+                is_dequeued: false,
             }),
             FromWorker::Finish { attempt, outcome, took } => {
                 if current? == attempt {

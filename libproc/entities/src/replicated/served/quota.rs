@@ -139,12 +139,18 @@ fn removes_entity(change: &Change) -> bool {
 /// Returns the percentage of the limit up to which a commit may fill the store.
 fn percent_for<E: Borrow<Entry>>(changes: &[Change], stored: impl Fn(&str) -> Option<E>) -> u64 {
     let epoch = |entry: &Entry| Record::from_bytes(&entry.value).ok().map(|record| record.epoch);
+    // The first call of an entity can create its record too.
+    let is_takeover = |entry: &Entry| {
+        let is_used = |record: Record| !record.is_blank() || !record.replies.is_empty();
+        changes.iter().all(|it| it.name() == entry.name || matches!(it, Change::Check { .. }))
+            && !Record::from_bytes(&entry.value).is_ok_and(is_used)
+    };
     let percent = |change: &Change| match change {
         _ if removes_entity(change) => SHRINKING,
         Change::Set { entry, .. } if entry.name.starts_with(RECORDS) => match stored(&entry.name) {
-            None => CONTINUING,
+            None if is_takeover(entry) => CONTINUING,
             Some(before) if epoch(before.borrow()) != epoch(entry) => SHRINKING,
-            Some(_) => 100,
+            Some(_) | None => 100,
         },
         Change::Check { .. } => 100,
         _ if change.expected().is_some() && is_post(change.name()) => CONTINUING,
@@ -185,6 +191,7 @@ mod tests {
         let new = |name| set(name, Version::fresh(), record(1, 200), None);
         let remove = |name: &str| Change::Expunge { name: name.to_owned(), expected: version };
         let outdated = set("entities/cart/a", version, record(1, 200), Some(Version::fresh()));
+        let blank = set("entities/cart/b", version, Record::default().to_bytes(), None);
         // Each commit, and the highest of the sizes below at which it is admitted.
         let sizes = [99_000, 100_000, 108_000, 109_000, 200_000];
         let cases = [
@@ -192,7 +199,9 @@ mod tests {
             (vec![write(1, 50), new("work/cart/b/mail/1/1/1")], 99_000),
             (vec![write(1, 200), new("leases/1")], 99_000),
             (vec![write(1, 200), remove(POST)], 108_000),
-            (vec![new("entities/cart/b")], 108_000),
+            (vec![new("entities/cart/b")], 99_000),
+            (vec![blank.clone(), new("work/cart/b/mail/1/1/1")], 99_000),
+            (vec![blank], 108_000),
             (vec![write(2, 200)], 109_000),
             (vec![remove("entities/cart/a"), new("replies/cart/a/1")], 109_000),
             (vec![write(1, 50)], 200_000),
