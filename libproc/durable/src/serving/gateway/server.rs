@@ -23,7 +23,8 @@ use crate::operations::inspector::Questions;
 
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
-/// Pause after a failed `accept`, which usually means that file descriptors have run out.
+/// Pause after a failed `accept`, which usually means that file descriptors have run out, and while no
+/// connection fits.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 /// Minimum time between two warnings about a failed `accept`.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
@@ -176,11 +177,18 @@ async fn accept(listener: TcpListener, port: Rc<Listening>) {
         }
     };
     let (mut closed, mut next_warning) = (pin!(port.closed()), Instant::now());
+    let next = async || {
+        // Further clients wait in the kernel's queue until they can at least get 503.
+        while !port.pool.fits(Use::Call, CONNECTION) && !port.pool.fits(Use::Health, CONNECTION) {
+            sleep(ACCEPT_AGAIN).await;
+        }
+        listener.accept().await
+    };
     loop {
         tokio::select! {
             biased;
             () = &mut closed => break,
-            accepted = listener.accept() => match accepted {
+            accepted = next() => match accepted {
                 Ok(accepted) => {
                     let had_room = port.has_room();
                     start(accepted);
