@@ -64,6 +64,11 @@ impl Shelf {
         text(0)
     }
 
+    pub fn announce(&self, cx: &Cx<Self>) -> String {
+        cx.publish(text(TEXT / 4));
+        text(0)
+    }
+
     pub fn wait(&self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
         Ok(cx.promise(Duration::from_secs(1), Failure::conflict(text(0))))
     }
@@ -234,6 +239,26 @@ async fn large_replies_after_a_small_one_stay_within_the_memory() {
     };
     download(1000).await;
     join_all([2 * FILE; 100].map(&download)).await;
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[tokio::test]
+async fn subscribers_that_resume_together_stay_within_the_memory() {
+    let host = Host::start();
+    let send = async |head: &str, body| {
+        let (mut stream, mut response) = (host.send(head, body).await, Vec::new());
+        stream.read_until(END, &mut response).await.unwrap();
+        (stream, String::from_utf8(response).unwrap())
+    };
+    send("POST /shelf/a/announce HTTP/1.1", "{}").await;
+    let (_, snapshot) = send("GET /follow HTTP/1.1", "").await;
+    let id = snapshot.lines().find_map(|line| line.strip_prefix("id: ")).unwrap();
+    for _ in 0..32 {
+        send("POST /shelf/a/announce HTTP/1.1", "{}").await;
+    }
+    let head = format!("GET /follow?last_event_id={id} HTTP/1.1");
+    let resumed = join_all((0..60).map(|_| send(&head, ""))).await;
+    assert!(resumed.iter().all(|(_, event)| event.len() > TEXT / 4));
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 

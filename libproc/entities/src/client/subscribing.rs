@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::asking::may_ask_again;
 use crate::forms::key::escape;
 use crate::forms::published::Position;
+use crate::node::throttle::Turn;
 use crate::routing::error::EntityError;
 use crate::routing::feed::{Batch, SharedEvent, Subscriber};
 use crate::routing::protocol::{Joined, NotStarted};
@@ -23,6 +24,8 @@ const CONNECT: Duration = Duration::from_secs(30);
 /// Maximum pause before the first repeat of a connection, and before later ones. Each pause is a random part of it.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Size in bytes of the missed events that a subscriber reads ahead, and of a snapshot that counts as small.
+const SMALL: usize = 16 << 10;
 
 /// An update with its encoded value.
 #[doc(hidden)]
@@ -68,6 +71,8 @@ struct Connection {
     missed: VecDeque<(Position, Bytes)>,
     /// `None`: it was returned.
     snapshot: Option<RawUpdate>,
+    /// Delays other snapshots while a large one waits behind missed events. `None`: it does not wait, or is small.
+    turn: Option<Turn>,
     /// Number of the next event, as the instance counts them, and the batch that may contain it.
     next: u64,
     batch: Option<Arc<Batch>>,
@@ -144,7 +149,7 @@ impl RawSubscription {
 
     /// Returns the next missed event, or else the snapshot. `None`: the event has expired, or the store has failed.
     async fn catch_up(&mut self) -> Option<RawUpdate> {
-        let Connection { missed, snapshot, .. } = self.connection.as_mut()?;
+        let Connection { subscriber, missed, snapshot, turn, .. } = self.connection.as_mut()?;
         let first = self.position.map_or(0, |position| position.number) + 1;
         let last = match snapshot {
             Some(RawUpdate::Snapshot { position, is_resumed: true, .. })
@@ -152,15 +157,20 @@ impl RawSubscription {
             {
                 *position
             }
-            _ => return snapshot.take(),
+            _ => {
+                *turn = None;
+                return snapshot.take();
+            }
         };
         if missed.is_empty() {
             let entity = (self.router.kind(), &*self.key);
-            *missed =
-                published::read(&*self.store.storage, entity, last.stream, first..=last.number)
-                    .await
-                    .ok()?
-                    .into();
+            let (throttle, remaining) = (&subscriber.missed, (last.number - first + 1) as usize);
+            let (_turn, count) = throttle.enter(|| throttle.count_for(SMALL).min(remaining)).await;
+            let numbers = first..=first + count as u64 - 1;
+            let page =
+                published::read(&*self.store.storage, entity, last.stream, numbers).await.ok()?;
+            throttle.sizes.record(page.iter().map(|(_, event)| event.len()).max()?);
+            missed.extend(page.into_iter().take(throttle.count_for(SMALL)));
         }
         let (position, value) =
             missed.pop_front().filter(|(position, _)| position.number == first)?;
@@ -203,7 +213,8 @@ impl RawSubscription {
         let joined =
             self.store.feeds.join(&self.router, &self.key, self.message.clone(), after).await;
         match joined.map_err(Ended::Failed)? {
-            (Joined::Accepted { reply, position, is_resumed, next }, subscriber) => {
+            (Joined::Accepted { reply, position, is_resumed, next }, subscriber, turn) => {
+                let waits = is_resumed && after != Some(position) && reply.len() > SMALL;
                 let snapshot = Some(RawUpdate::Snapshot {
                     reply: reply.into_vec().into(),
                     position,
@@ -213,13 +224,14 @@ impl RawSubscription {
                     subscriber,
                     missed: VecDeque::new(),
                     snapshot,
+                    turn: waits.then_some(turn),
                     next,
                     batch: None,
                 });
                 Ok(())
             }
-            (Joined::Refused(reply), _) => Err(Ended::Refused(reply.into_vec().into())),
-            (Joined::Full, _) => Err(Ended::Full),
+            (Joined::Refused(reply), ..) => Err(Ended::Refused(reply.into_vec().into())),
+            (Joined::Full, ..) => Err(Ended::Full),
         }
     }
 }

@@ -8,3 +8,4 @@ pub(crate) mod memory;
 pub(crate) mod meters;
 pub(crate) mod passivation;
 pub(crate) mod reply_sizes;
+pub(crate) mod throttle;

@@ -14,11 +14,11 @@ use libproc::prelude::*;
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::forms::published::Position;
-use crate::node::reply_sizes::ReplySizes;
+use crate::node::throttle::{Throttle, Turn};
 use crate::routing::error::{EntityError, has_unknown_outcome};
 use crate::routing::lost;
 use crate::routing::protocol::{Deliver, Feeding, Hosting, Join, Joined, Leave, OpenOutbox};
@@ -26,9 +26,6 @@ use crate::routing::router::Router;
 
 /// Size of the unread events of a subscriber above which it is disconnected, in bytes.
 const UNREAD_MAX: usize = 2 << 20;
-/// Maximum expected size in bytes of the snapshots that one feed awaits, and their maximum number.
-const SNAPSHOTS_MAX: usize = 2 << 20;
-const JOINING_MAX: usize = 32;
 /// Estimated memory of an event without its value, in bytes.
 pub(crate) const EVENT_BYTES: usize = 100;
 /// Timeout for finding the entity, and for each request to it.
@@ -71,30 +68,8 @@ pub(crate) struct Feeds {
     next_subscriber: AtomicU64,
 }
 
-type Entrance = (UnboundedSender<Command>, Arc<Snapshots>);
-
-/// Limits the memory of the snapshots that are on their way to the subscribers of a feed.
-struct Snapshots {
-    sizes: ReplySizes,
-    /// Has a permit for each byte. The lock makes each subscriber use the sizes of those before it.
-    room: tokio::sync::Mutex<Arc<Semaphore>>,
-}
-
-impl Snapshots {
-    fn new() -> Arc<Snapshots> {
-        let room = Arc::new(Semaphore::new(SNAPSHOTS_MAX)).into();
-        Arc::new(Snapshots { sizes: ReplySizes::default(), room })
-    }
-
-    async fn reserve(&self) -> Option<OwnedSemaphorePermit> {
-        let room = self.room.lock().await;
-        let bytes = match self.sizes.bytes() {
-            0 => SNAPSHOTS_MAX,
-            bytes => bytes.clamp(SNAPSHOTS_MAX / JOINING_MAX, SNAPSHOTS_MAX),
-        };
-        Arc::clone(&room).acquire_many_owned(bytes as u32).await.ok()
-    }
-}
+/// The commands of a feed, and its throttles for snapshots and for missed events.
+type Entrance = (UnboundedSender<Command>, [Arc<Throttle>; 2]);
 
 enum Command {
     Join(u64, Sink, Box<Request>),
@@ -118,6 +93,8 @@ struct Sink {
 
 /// Receives the events of a feed, until it is dropped or disconnected.
 pub(crate) struct Subscriber {
+    /// For reading the events that it has missed.
+    pub(crate) missed: Arc<Throttle>,
     number: u64,
     feed: UnboundedSender<Command>,
     batches: UnboundedReceiver<Arc<Batch>>,
@@ -151,17 +128,17 @@ impl Feeds {
         key: &str,
         (message, body): (&'static str, Vec<u8>),
         after: Option<Position>,
-    ) -> Result<(Joined, Subscriber), EntityError> {
+    ) -> Result<(Joined, Subscriber, Turn), EntityError> {
         let entity = (router.kind(), key.to_owned());
-        let snapshots =
-            self.open.lock().get(&entity).map_or_else(Snapshots::new, |it| it.1.clone());
-        let reserved = timeout(ANSWER, snapshots.reserve()).await;
-        let _reserved = reserved.map_err(|_| EntityError::Ask(AskError::Busy))?;
+        let [snapshots, missed] =
+            self.open.lock().get(&entity).map(|it| it.1.clone()).unwrap_or_default();
+        let entered = timeout(ANSWER, snapshots.enter(|| 1)).await;
+        let (turn, _) = entered.map_err(|_| EntityError::Ask(AskError::Busy))?;
         let mut commands = None;
         let open = || {
             let (sender, receiver) = unbounded_channel();
             commands = Some(receiver);
-            (sender, snapshots.clone())
+            (sender, [snapshots.clone(), missed.clone()])
         };
         let feed = self.open.lock().entry(entity).or_insert_with(open).0.clone();
         let ((sender, batches), (joined, answer)) = (unbounded_channel(), oneshot::channel());
@@ -186,12 +163,12 @@ impl Feeds {
                 sinks,
             });
         }
-        let subscriber = Subscriber { number, feed, batches, unread };
+        let subscriber = Subscriber { number, feed, batches, unread, missed };
         let joined = answer.await.unwrap_or(Err(EntityError::Ask(AskError::Lost)))?;
         if let Joined::Accepted { reply, .. } | Joined::Refused(reply) = &joined {
             snapshots.sizes.record(reply.len());
         }
-        Ok((joined, subscriber))
+        Ok((joined, subscriber, turn))
     }
 }
 
@@ -347,22 +324,5 @@ impl Handler<Deliver> for Feed {
         };
         let behind = self.sinks.iter().filter(is_behind).map(|(number, _)| *number).collect();
         self.remove(behind, ctx);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt as _;
-
-    use super::*;
-
-    #[test]
-    fn fewer_subscribers_join_at_once_if_snapshots_are_large_or_unknown() {
-        for (bytes, expected) in [(0, 1), (10, 32), (900_000, 2), (8_000_000, 1)] {
-            let snapshots = Snapshots::new();
-            snapshots.sizes.record(bytes);
-            let joining = std::iter::from_fn(|| snapshots.reserve().now_or_never());
-            assert_eq!(Vec::from_iter(joining).len(), expected);
-        }
     }
 }
