@@ -40,7 +40,8 @@ pub enum Level {
     /// steps, and limits of concurrency.
     Three = 3,
     /// Release 0.1.8. Adds higher limits for the tasks, the named subscribers and the waiting callers of one entity.
-    /// Tasks can have ports, volumes and other options, report their status, and be stopped. A file has a write-ahead log.
+    /// Tasks can have ports, volumes and other options, report their status, and be stopped.
+    /// A file has a write-ahead log.
     Four = 4,
 }
 

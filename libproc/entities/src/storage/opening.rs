@@ -372,8 +372,8 @@ impl EntityStore {
 
     /// Releases an entity, so that other nodes can start it immediately. Removes the record if the
     /// entity has not stored anything and awaits no reply. No effect if it was started again since. `replies_ms` is
-    /// that of [`Readable`]. `lease` is that of the instance, whose epoch another node gets too if it creates the record
-    /// first. `None`: the entity was parked.
+    /// that of [`Readable`]. `lease` is that of the instance, whose epoch another node gets too if it creates the
+    /// record first. `None`: the entity was parked.
     pub(crate) async fn release(
         &self,
         names: &Names,

@@ -1,5 +1,5 @@
-//! A file of format 3 has a [log](super::wal) before its database. Both are in one file, so that a copy after a crash is
-//! complete.
+//! A file of format 3 has a [log](super::wal) before its database. Both are in one file, so that a copy after a crash
+//! is complete.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write as _};

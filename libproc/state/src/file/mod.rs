@@ -97,7 +97,8 @@ impl Shared {
                 Err(error) => tracing::warn!(
                     path = %self.path.display(),
                     %error,
-                    "cannot replace the file by a copy with a write-ahead log: commits are slower, and the next start tries again"
+                    "cannot replace the file by a copy with a write-ahead log: commits are slower, \
+                     and the next start tries again"
                 ),
             }
         }
