@@ -19,7 +19,7 @@ pub(super) type Entries = TableDefinition<'static, &'static str, &'static [u8]>;
 /// and report a later format instead of damage.
 pub(super) const FORMAT_1: Entries = TableDefinition::new("entries");
 pub(super) const FORMAT_2: Entries = TableDefinition::new("entries, file format version 2");
-/// Has the base of the log under the empty name, from the first checkpoint on.
+/// A table with one row: the position at which the [log](super::wal) begins. The first checkpoint creates it.
 const BASE: Entries = TableDefinition::new("log");
 
 type Table = redb::ReadOnlyTable<&'static str, &'static [u8]>;
