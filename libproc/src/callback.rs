@@ -53,7 +53,7 @@ impl<A: Process, F: FnOnce(&mut A, &mut Context<A>) + Send> Callback for Closure
 
 /// Restores the types of an actor and its context. Compiled once per actor, not per closure.
 #[inline]
-fn typed<'a, A: Process>(
+pub(crate) fn typed<'a, A: Process>(
     actor: &'a mut dyn Any,
     ctx: &'a mut dyn Any,
 ) -> Option<(&'a mut A, &'a mut Context<A>)> {

@@ -3,13 +3,16 @@
 use std::any::{Any, TypeId};
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::marker::PhantomData;
 use std::rc::Rc;
 
 use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::{Method, Request, Respond, Responder, Response, StatusCode};
+use crate::callback::typed;
 use crate::context::Context;
+use crate::pid::Upid;
 use crate::process::Process;
 use crate::reply::Later;
 use crate::task::spawn_task;
@@ -36,14 +39,15 @@ impl From<Later<Response>> for Answer {
     }
 }
 
-type Serve<A> = Box<dyn Fn(&mut A, Request, &mut Context<A>) -> Answer>;
+/// Gets the actor and its context as `Any`, so that routing is compiled once and not for each type of process.
+type Serve = Box<dyn Fn(&mut dyn Any, Request, &mut dyn Any) -> Answer>;
 
-struct Route<A: Process> {
+struct Route {
     /// `None`: any method.
     method: Option<Method>,
     path: &'static str,
     help: &'static str,
-    serve: Serve<A>,
+    serve: Serve,
 }
 
 /// A route as shown on the help pages.
@@ -69,7 +73,7 @@ impl Described<'_> {
     }
 }
 
-impl<A: Process> Route<A> {
+impl Route {
     fn methods(&self) -> &str {
         self.method.as_ref().map_or("ANY", Method::as_str)
     }
@@ -79,7 +83,7 @@ impl<A: Process> Route<A> {
 ///
 /// A route matches its path below `/<id>/` and everything below that path. The longest match
 /// applies.
-pub struct Routes<A: Process>(Vec<Route<A>>);
+pub struct Routes<A: Process>(Vec<Route>, PhantomData<fn(&mut A)>);
 
 impl<A: Process> Routes<A> {
     /// Adds a route for GET and HEAD requests to `/<id>/<path>`.
@@ -116,41 +120,46 @@ impl<A: Process> Routes<A> {
         path: &'static str,
         serve: fn(&mut A, Request, &mut Context<A>) -> R,
     ) -> Described<'_> {
-        let serve = Box::new(move |actor: &mut A, request, ctx: &mut Context<A>| {
+        let serve = Box::new(move |actor: &mut dyn Any, request, ctx: &mut dyn Any| {
+            let (actor, ctx) =
+                typed(actor, ctx).expect("the routes belong to this type of process");
             serve(actor, request, ctx).into()
         });
         let route = self.0.push_mut(Route { method, path, help: "", serve });
         Described(&mut route.help)
     }
 
-    fn all() -> Routes<A> {
-        let mut routes = Routes(Vec::new());
+    fn all() -> Vec<Route> {
+        let mut routes = Routes(Vec::new(), PhantomData);
         A::routes(&mut routes);
-        routes
-    }
-
-    /// Returns the routes of this process type. Created once per thread.
-    fn known() -> Rc<Routes<A>> {
-        thread_local! {
-            static KNOWN: RefCell<HashMap<TypeId, Rc<dyn Any>>> = RefCell::default();
-        }
-        let known = KNOWN.with_borrow(|known| known.get(&TypeId::of::<A>()).cloned());
-        if let Some(Ok(known)) = known.map(Rc::downcast) {
-            return known;
-        }
-        let routes = Rc::new(Routes::all());
-        KNOWN.with_borrow_mut(|known| known.insert(TypeId::of::<A>(), routes.clone()));
-        routes
+        routes.0
     }
 
     pub(crate) fn list() -> Vec<RouteLine> {
-        let line = |route: &Route<A>| RouteLine {
-            method: route.methods().to_owned(),
-            path: route.path.to_owned(),
-            help: route.help,
-        };
-        Routes::all().0.iter().map(line).collect()
+        lines(&Self::all())
     }
+}
+
+/// Returns the routes of a process type. Creates them once per thread.
+fn known(process: TypeId, create: fn() -> Vec<Route>) -> Rc<[Route]> {
+    thread_local! {
+        static KNOWN: RefCell<HashMap<TypeId, Rc<[Route]>>> = RefCell::default();
+    }
+    if let Some(known) = KNOWN.with_borrow(|known| known.get(&process).cloned()) {
+        return known;
+    }
+    let routes: Rc<[Route]> = create().into();
+    KNOWN.with_borrow_mut(|known| known.insert(process, routes.clone()));
+    routes
+}
+
+fn lines(routes: &[Route]) -> Vec<RouteLine> {
+    let line = |route: &Route| RouteLine {
+        method: route.methods().to_owned(),
+        path: route.path.to_owned(),
+        help: route.help,
+    };
+    routes.iter().map(line).collect()
 }
 
 /// Returns the longest of `paths` that contains `path`.
@@ -180,18 +189,22 @@ pub(crate) enum What {
 impl Call {
     /// Handles the request in a turn of the process.
     pub(crate) fn serve<A: Process>(self, actor: &mut A, ctx: &mut Context<A>) {
+        let upid = ctx.upid().clone();
+        self.route(&known(TypeId::of::<A>(), Routes::<A>::all), &upid, actor, ctx);
+    }
+
+    fn route(self, routes: &[Route], upid: &Upid, actor: &mut dyn Any, ctx: &mut dyn Any) {
         let (request, responder) = match self.what {
             What::Serve(request, responder) => (request, responder),
             // The help page may have stopped waiting.
-            What::List(list) => return drop(list.send(Routes::<A>::list())),
+            What::List(list) => return drop(list.send(lines(routes))),
         };
-        let routes = Routes::known();
-        let _entered = trace::enter(self.context, ctx.upid(), None, "(http)");
-        let path = longest(&mut routes.0.iter().map(|route| route.path), &self.path);
-        let mut here = routes.0.iter().filter(|route| Some(route.path) == path);
+        let _entered = trace::enter(self.context, upid, None, "(http)");
+        let path = longest(&mut routes.iter().map(|route| route.path), &self.path);
+        let mut here = routes.iter().filter(|route| Some(route.path) == path);
         let first = here.clone().next();
         let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
-        let serves = |route: &&Route<A>| route.method.as_ref().is_none_or(|ours| ours == method);
+        let serves = |route: &&Route| route.method.as_ref().is_none_or(|ours| ours == method);
         let Some(route) = here.find(serves) else {
             return respond(responder, unserved(first.map(Route::methods)));
         };

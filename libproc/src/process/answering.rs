@@ -54,7 +54,9 @@ fn open_ask<A: Process + Handler<M>, M: Wire>(
     if let Some(value) = value_of(&mut response) {
         return owed.send(value, M::answer_to_wire);
     }
-    if let Some(soon) = soon_of(&mut response) {
+    if const { may_be_soon::<<A as Handler<M>>::Result, M::Result>() }
+        && let Some(soon) = soon_of(&mut response)
+    {
         return owed.send_soon(soon, M::answer_to_wire, A::STARTS_TRACES);
     }
     if let Some(awaited) = awaited_of(&mut response) {
@@ -85,6 +87,12 @@ fn value_of<T: 'static>(response: &mut dyn Any) -> Option<T> {
     }
     let Reply(value) = response.downcast_mut::<Option<Reply<T>>>()?.take()?;
     Some(value)
+}
+
+/// Returns false if the response `R` is certainly neither `Soon<T>` nor `Later<T>`, whose code is then not compiled.
+/// Compares sizes, because a constant cannot compare types.
+const fn may_be_soon<R, T>() -> bool {
+    size_of::<R>() == size_of::<Soon<T>>() || size_of::<R>() == size_of::<Later<T>>()
 }
 
 /// Takes the response of a handler if it may come later.
