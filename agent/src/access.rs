@@ -11,7 +11,7 @@ use api::authentication::Realm;
 use api::authority::{AGENT, NotAllowed, Requester, Right};
 use libproc::http::{Answer, Request, Response, StatusCode, handle_message_from};
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{AgentInfo, ContainerId, Role};
 
 use crate::agent::Agent;
@@ -109,7 +109,7 @@ impl Agent {
         let running = running.map(|executor| (executor.sandbox.as_path(), executor.role()));
         let ended = self.state.history.frameworks().flat_map(|it| &it.executors);
         let ended = ended.map(|executor| (executor.sandbox.as_path(), executor.role()));
-        let roles = ended.chain(running).collect_map();
+        let roles = ended.chain(running).collect::<SortedMap<_, _>>();
         sandboxes.retain(|(_, sandbox)| {
             let mut around = sandbox.ancestors().filter(|it| !it.as_os_str().is_empty());
             let role = around.find_map(|it| roles.get(it));

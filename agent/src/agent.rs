@@ -31,7 +31,6 @@ mod taking;
 mod time_limits;
 mod watching_disks;
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +46,7 @@ use mesos_api::convert::add_address;
 use networks::Network;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use small_code::SortedSet;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::UnboundedReceiver;
 use types::{AgentInfo, ContainerId, ContainerStatus, ExecutorKind, FrameworkCapability, Opaque};
@@ -159,7 +159,7 @@ pub(crate) struct InitialState {
     pub(crate) info: AgentInfo,
     pub(crate) recovery: Recovery,
     pub(crate) store: Option<Records>,
-    pub(crate) stored: BTreeSet<Key>,
+    pub(crate) stored: SortedSet<Key>,
     pub(crate) keys: ExecutorKeys,
     pub(crate) draining: Option<Draining>,
     pub(crate) conversions: Conversions,

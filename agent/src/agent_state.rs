@@ -3,14 +3,14 @@
 //! Plain data and the rules that change it, without clock or sockets. It contains everything that
 //! an agent needs to continue after a restart.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use api::agent::TaskOf;
 use api::executor::Executing;
 use devices::Book;
 use libproc::Pid;
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 use types::{ContainerId, ExecutorId, FrameworkId, FrameworkInfo, Holding, Resources, Task};
 use types::{TaskId, TaskStatus};
 
@@ -48,13 +48,13 @@ pub(crate) struct AgentState {
     holdings: Vec<Holding>,
     /// Devices that the agent assigns to tasks.
     devices: Book,
-    frameworks: BTreeMap<FrameworkId, Framework>,
+    frameworks: SortedMap<FrameworkId, Framework>,
     /// Containers, until all their processes have exited.
     containers: HashMap<ContainerId, Container>,
     /// Counter for the numbers of batches.
     batches: u64,
     /// Keys of records that have changed since the last write.
-    changed: BTreeSet<Key>,
+    changed: SortedSet<Key>,
     pub(crate) history: History,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct AgentState {
 #[derive(Debug)]
 pub(crate) struct Framework {
     pub(crate) info: FrameworkInfo,
-    executors: BTreeMap<ExecutorId, ExecutorSlot>,
+    executors: SortedMap<ExecutorId, ExecutorSlot>,
     /// True if the framework has ended, so that its executors are being ended too.
     pub(crate) ending: bool,
     /// Executor of each task.
@@ -121,10 +121,10 @@ impl AgentState {
             used: Resources::new(),
             holdings: Vec::new(),
             devices: Book::default(),
-            frameworks: BTreeMap::new(),
+            frameworks: SortedMap::new(),
             containers: HashMap::new(),
             batches: 0,
-            changed: BTreeSet::new(),
+            changed: SortedSet::new(),
             history: History::default(),
         }
     }

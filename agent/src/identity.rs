@@ -8,7 +8,7 @@ use std::path::Path;
 
 use api::master::IdentityClaim;
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 /// Identifiers of a machine, which a copy of its disk does not have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -71,8 +71,8 @@ use api::agent::{Agenting, Stop};
 use api::authentication::Realm;
 use libproc::env::Instant;
 use libproc::{Node, Pid, SpawnError};
+use small_code::Collect as _;
 use tokio::sync::mpsc::UnboundedReceiver;
-use types::small_code::Collect;
 
 pub use disks::MinFreeDisk;
 pub use identity::MachineIds;

@@ -1,11 +1,12 @@
 //! Nested containers, and clients that wait for their end.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use executor::ends::{Input, Readers};
+use small_code::SortedMap;
 use tokio::sync::watch;
 use types::TaskId;
 
@@ -150,11 +151,11 @@ impl Record {
 /// The nested containers of a container, and clients that wait for its end.
 #[derive(Debug, Default)]
 pub(crate) struct Nested {
-    records: BTreeMap<Name, Record>,
+    records: SortedMap<Name, Record>,
     /// Ended containers, the earliest first.
     ended: VecDeque<Name>,
     /// Clients that wait for the end of a task, or of the container itself (`None`).
-    awaited: BTreeMap<Option<TaskId>, watch::Sender<Option<ExitStatus>>>,
+    awaited: SortedMap<Option<TaskId>, watch::Sender<Option<ExitStatus>>>,
 }
 
 impl Nested {

@@ -17,7 +17,7 @@ use libproc::Pid;
 use mesos_api::verbosity::LogSwitch;
 use networks::ServiceRange;
 use nix::unistd::geteuid;
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{
     AgentInfo, Attribute, AttributeValue, Attributes, FaultDomain, ResourceName, Resources, Scalar,
 };

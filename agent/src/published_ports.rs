@@ -1,6 +1,6 @@
 //! Ports that the forwarder of this machine opens for services and containers, and the tasks that serve services. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub(crate) use forwarder::PortState as PortOfMachine;
 use forwarder::{Backend, Destination, Instance, Listening, Program, Published};
 use mesos_api::convert::{checked_status_code, checks_of};
 use networks::{Network, Protocol, PublishedPort, ServiceRange, SocketServer};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedSet};
 use types::{Readiness, Task, TaskState, parse_duration};
 
 /// Maximum time to wait for the connections of a task before it is ended, unless the task sets another one.
@@ -37,9 +37,9 @@ pub(crate) fn published(routes: &Routes, ip: IpAddr) -> Vec<Published> {
     let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     let port = |number: u16, port: &ServicePort| {
         let ips = match port.listen_on {
-            ListenOn::Machine if ip.is_unspecified() => BTreeSet::from(ALL_ADDRESSES),
-            ListenOn::Machine => loopback.into_iter().chain([ip]).collect_set(),
-            ListenOn::Loopback => BTreeSet::from(loopback),
+            ListenOn::Machine if ip.is_unspecified() => SortedSet::from(ALL_ADDRESSES),
+            ListenOn::Machine => loopback.into_iter().chain([ip]).collect::<SortedSet<_>>(),
+            ListenOn::Loopback => SortedSet::from(loopback),
         };
         Some(Published {
             port: port.published?,
@@ -209,7 +209,7 @@ pub(crate) fn report(state: &PortOfMachine) -> Option<PortReport> {
 
 /// Tasks that have passed their readiness check, which counts only once.
 #[derive(Debug, Default)]
-pub(crate) struct ReadyTasks(BTreeSet<TaskOf>);
+pub(crate) struct ReadyTasks(SortedSet<TaskOf>);
 
 impl ReadyTasks {
     /// Returns the tasks of this machine that serve services, with the networks of their containers. `ip`: address of
@@ -319,7 +319,7 @@ fn ports(
             None => {
                 let ips = [Ipv4Addr::LOCALHOST.into(), ip];
                 let ips = ips.into_iter().filter(|ip| !ip.is_unspecified());
-                let ips = ips.collect_set();
+                let ips = ips.collect::<SortedSet<_>>();
                 ips.into_iter().map(|ip| SocketAddr::new(ip, port.number)).collect()
             }
         };
@@ -337,6 +337,9 @@ fn ports(
 
 #[cfg(test)]
 mod tests {
+
+    use std::collections::BTreeSet;
+
     use api::services::PROXY;
     use types::{
         AgentId, CommandInfo, DiscoveryInfo, FrameworkId, Labels, Port, Resources, Role, Source,

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{AgentInfo, Holding, Resource, ResourceQuantities, Resources, Scalar};
 
 /// An option must not change while tasks are running.
@@ -84,7 +84,7 @@ pub(crate) fn check(
         return blocked("domain", text(before), text(now));
     }
     // If used resources were now reserved for another role, the master would offer them although they are in use.
-    let roles = used.iter().map(Resource::reservation_role).collect_set();
+    let roles = used.iter().map(Resource::reservation_role).collect::<SortedSet<_>>();
     for role in roles {
         let amounts = |all: &Resources| {
             ResourceQuantities::from(&all.filter(|it| it.reservation_role() == role))

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use libproc::Daemon;
 use libproc::security::SecurityError;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{ContainerId, Reason, Resources, TaskState};
 
 use crate::agent_state::{AgentState, Outcome, Phase};
@@ -76,7 +76,7 @@ pub(crate) fn decide(
         orphans: Vec::new(),
     };
     let containers = recovery.state.containers();
-    let known = containers.iter().map(ContainerId::as_str).collect_set();
+    let known = containers.iter().map(ContainerId::as_str).collect::<SortedSet<_>>();
     for (id, pid) in survivors {
         match Name::of_nested(id) {
             _ if known.contains(id.as_str()) => {}

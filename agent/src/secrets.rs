@@ -1,13 +1,13 @@
 //! Values of secrets, which the agent keeps only in memory, and how they become the variables and files of a process.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::agent::TaskOf;
 use api::secrets::{SecretValue, SecretValues};
 use containers::{ProcessPlacement, SecretFile};
 use executor::OwnContainer;
 use mesos_api::convert::UsedSecrets;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap};
 use types::{TaskId, TaskInfo};
 
 use crate::containerizer::{ImageRequest, remedy};
@@ -16,7 +16,7 @@ use crate::launcher::LaunchRequest;
 /// Secrets of the tasks in the groups of a container, until their executor receives them. Lost if the agent is
 /// restarted.
 #[derive(Debug, Default)]
-pub(crate) struct GroupSecrets(BTreeMap<TaskId, SecretValues>);
+pub(crate) struct GroupSecrets(SortedMap<TaskId, SecretValues>);
 
 impl GroupSecrets {
     pub(crate) fn insert(&mut self, group: Vec<TaskOf>, values: &SecretValues) {
@@ -120,6 +120,9 @@ fn files(used: &UsedSecrets, values: &SecretValues) -> Vec<SecretFile> {
 
 #[cfg(test)]
 mod tests {
+
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

@@ -4,10 +4,10 @@
 //! pauses; the next one follows after its acknowledgement. Nothing is sent while no master is
 //! connected. The rules are those of Apache Mesos (`src/slave/task_status_update_manager.cpp`).
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use api::agent::TaskOf;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{FrameworkId, TaskState, TaskStatus, UpdateId};
 
 use crate::checkpoints::{Key, StreamRecord, encode};
@@ -25,12 +25,12 @@ const SEEN_MAX: usize = 2 * PENDING_MAX;
 /// Streams of all tasks.
 #[derive(Debug, Default)]
 pub(crate) struct StatusUpdates {
-    streams: BTreeMap<TaskOf, Stream>,
+    streams: SortedMap<TaskOf, Stream>,
     /// Times at which updates are resent.
-    due: BTreeSet<(u64, TaskOf)>,
+    due: SortedSet<(u64, TaskOf)>,
     sending: bool,
     /// Keys of streams that have changed since the last write.
-    changed: BTreeSet<Key>,
+    changed: SortedSet<Key>,
 }
 
 #[derive(Debug, Default)]
@@ -118,11 +118,11 @@ impl StatusUpdates {
             };
             (record.of, stream)
         });
-        StatusUpdates { streams: streams.collect_map(), ..StatusUpdates::default() }
+        StatusUpdates { streams: streams.collect::<SortedMap<_, _>>(), ..StatusUpdates::default() }
     }
 
     /// Returns the keys of changed streams, and resets them.
-    pub(crate) fn take_changed(&mut self) -> BTreeSet<Key> {
+    pub(crate) fn take_changed(&mut self) -> SortedSet<Key> {
         std::mem::take(&mut self.changed)
     }
 
@@ -254,7 +254,7 @@ impl StatusUpdates {
     /// Drops all updates of a framework that has ended.
     pub(crate) fn forget_framework(&mut self, framework_id: &FrameworkId) {
         let streams = std::mem::take(&mut self.streams);
-        let (gone, rest): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        let (gone, rest): (SortedMap<_, _>, SortedMap<_, _>) =
             streams.into_iter().partition(|(of, _)| of.framework_id == *framework_id);
         self.streams = rest;
         self.changed.extend(gone.into_keys().map(Key::Stream));

@@ -2,13 +2,13 @@
 //!
 //! A container consists of the session of its executor and all descendants.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
 
 use nix::unistd::{SysconfVar, sysconf};
-use types::small_code::Collect;
+use small_code::SortedMap;
 
 /// Resource usage of a container.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -62,7 +62,7 @@ struct Line {
 ///
 /// # Errors
 /// The process table cannot be read.
-pub(crate) fn measure(leaders: &BTreeSet<u32>) -> io::Result<BTreeMap<u32, Usage>> {
+pub(crate) fn measure(leaders: &BTreeSet<u32>) -> io::Result<SortedMap<u32, Usage>> {
     let constant = |variable| match sysconf(variable) {
         Ok(Some(value)) => u64::try_from(value).unwrap_or(1),
         Ok(None) | Err(_) => 1,
@@ -70,7 +70,7 @@ pub(crate) fn measure(leaders: &BTreeSet<u32>) -> io::Result<BTreeMap<u32, Usage
     let (page_bytes, ticks) = (constant(SysconfVar::PAGE_SIZE), constant(SysconfVar::CLK_TCK));
     let table = scan()?;
     let own_network = network("self");
-    let mut usage = BTreeMap::<u32, Usage>::new();
+    let mut usage = SortedMap::<u32, Usage>::new();
     for (pid, line) in &table {
         let Some(leader) = leader_of(*pid, &table, leaders) else {
             continue;
@@ -141,7 +141,7 @@ fn sum_of_interfaces(text: &str) -> Traffic {
 }
 
 /// Returns the first process of the container to which a process belongs.
-fn leader_of(pid: u32, table: &BTreeMap<u32, Line>, leaders: &BTreeSet<u32>) -> Option<u32> {
+fn leader_of(pid: u32, table: &SortedMap<u32, Line>, leaders: &BTreeSet<u32>) -> Option<u32> {
     let mut pid = pid;
     // Limited because parents may have changed while the table was read.
     for _ in 0..table.len() {
@@ -154,9 +154,9 @@ fn leader_of(pid: u32, table: &BTreeMap<u32, Line>, leaders: &BTreeSet<u32>) -> 
     None
 }
 
-fn scan() -> io::Result<BTreeMap<u32, Line>> {
+fn scan() -> io::Result<SortedMap<u32, Line>> {
     let lines = crate::process_table::read(|pid, stat| Some((pid, parse(stat)?)))?;
-    Ok(lines.into_iter().collect_map())
+    Ok(lines.into_iter().collect::<SortedMap<_, _>>())
 }
 
 /// Parses `/proc/<pid>/stat`, see proc(5). The name of the program in parentheses may contain any
@@ -178,6 +178,8 @@ fn parse(stat: &str) -> Option<Line> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

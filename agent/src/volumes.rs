@@ -8,7 +8,7 @@ mod attach;
 mod problems;
 mod teams;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use containers::UserNamespace;
 use libproc::text::Chain;
 use serde::{Deserialize, Serialize};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedMap};
 use types::{Holding, Resource, Resources, VolumeFiles};
 
 use crate::sandbox::{self, Sandbox, quota};
@@ -54,10 +54,10 @@ struct Label {
 
 /// Directories that could not be deleted, with the reasons. Shared with the threads that delete.
 #[derive(Debug, Clone, Default)]
-struct Undeleted(Arc<Mutex<BTreeMap<PathBuf, String>>>);
+struct Undeleted(Arc<Mutex<SortedMap<PathBuf, String>>>);
 
 impl Undeleted {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<PathBuf, String>> {
+    fn all(&self) -> MutexGuard<'_, SortedMap<PathBuf, String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -295,7 +295,7 @@ impl Volumes {
     }
 
     /// Returns the directories of volumes that still exist because their deletion failed, with the reasons.
-    fn undeleted(&self) -> BTreeMap<PathBuf, String> {
+    fn undeleted(&self) -> SortedMap<PathBuf, String> {
         let mut all = self.undeleted.all();
         all.retain(|directory, _| directory.exists());
         all.clone()

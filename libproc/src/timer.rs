@@ -1,10 +1,11 @@
 //! Timers: one ordered queue per process, one sleeping task per node.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BinaryHeap;
 
 use futures_util::future::Either;
 use parking_lot::Mutex;
+use small_code::SortedMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -22,12 +23,12 @@ pub struct Timer(pub(crate) Instant, pub(crate) u64);
 /// The timers of one process. Not generic over the process type, so that it is compiled only once.
 #[derive(Default)]
 pub(crate) struct Timers {
-    queue: BTreeMap<Timer, Box<dyn Callback>>,
+    queue: SortedMap<Timer, Box<dyn Callback>>,
     next: u64,
     /// The earliest time at which the node will wake this process.
     armed: Option<Instant>,
     /// The pending run of each repeating timer, by the number that all its runs have.
-    repeating: BTreeMap<u64, Timer>,
+    repeating: SortedMap<u64, Timer>,
 }
 
 impl Timers {

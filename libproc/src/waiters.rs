@@ -1,9 +1,9 @@
 //! Who waits for a process: for its exit, or for room in its mailbox.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use small_code::SortedMap;
 use tokio::sync::Notify;
 
 use crate::link::Watcher;
@@ -28,7 +28,7 @@ pub(crate) struct ManyWaiters {
     /// Waiters for the exit, except other nodes.
     watchers: Vec<Watcher>,
     /// Other nodes that wait for the exit, by address. A process can have 100,000 of them.
-    peers: BTreeMap<SocketAddr, PeerWatch>,
+    peers: SortedMap<SocketAddr, PeerWatch>,
     /// Waiters for room in the mailbox.
     room: Room,
     /// Number of messages that connections hold back for the process.

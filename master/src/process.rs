@@ -1,7 +1,7 @@
 //! The process of the master, and functions that all its message handlers use.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use allocator::Command;
@@ -10,6 +10,7 @@ use api::master::Mastering;
 use api::scheduler;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
+use small_code::SortedMap;
 use types::{AgentId, FrameworkId, MasterInfo, TaskStatus};
 
 use crate::Options;
@@ -92,7 +93,7 @@ pub(crate) struct MasterProcess {
     /// Queries to agents, and answers that wait for them.
     pub(crate) recall: Recall,
     /// Frameworks that are being sent the states of all their tasks. True: they have requested them again since.
-    pub(crate) reconciling: BTreeMap<FrameworkId, bool>,
+    pub(crate) reconciling: SortedMap<FrameworkId, bool>,
     /// Stored quotas of roles.
     pub(crate) quotas: Quotas,
     /// Usage of roles that is not stored yet.
@@ -179,7 +180,7 @@ impl MasterProcess {
             recovered: SnapshotMap::new(),
             awaited: AwaitedAgents::default(),
             recall: Recall::default(),
-            reconciling: BTreeMap::new(),
+            reconciling: SortedMap::new(),
             quotas: Quotas::new(),
             usage_meter: UsageMeter::new(unix_ms()),
             applies_role_rules: false,

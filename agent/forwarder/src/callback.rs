@@ -4,7 +4,7 @@
 //! which it connects, so that the connections are closed here and never reach a program. It only connects to the
 //! machine that asks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use networks::{Firewall, Ruleset};
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -49,7 +50,7 @@ pub struct BlockedPorts {
 
 /// Decides which ports are probed and reported. Pure.
 #[derive(Debug, Default)]
-struct Probes(BTreeMap<u16, Probe>);
+struct Probes(SortedMap<u16, Probe>);
 
 #[derive(Debug, Default)]
 struct Probe {
@@ -62,7 +63,7 @@ impl Probes {
     fn due(&mut self, open: &BTreeSet<u16>, now_ms: u64) -> Vec<u16> {
         self.0.retain(|port, _| open.contains(port));
         let times = open.iter().map(|port| (self.0.entry(*port).or_default().due_ms, *port));
-        let due: BTreeSet<(u64, u16)> = times.filter(|(due_ms, _)| *due_ms <= now_ms).collect();
+        let due: SortedSet<(u64, u16)> = times.filter(|(due_ms, _)| *due_ms <= now_ms).collect();
         due.into_iter().map(|(_, port)| port).take(PORTS_MAX).collect()
     }
 

@@ -1,6 +1,6 @@
 //! Published ports of this machine: opens them, and tries again if other programs use them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use networks::{ConnectionTable, FORWARDER, Holder, SocketServer, holder_of};
 use rustix::io::Errno;
 use rustix::process::Pid;
+use small_code::{SortedMap, SortedSet};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -54,7 +55,7 @@ pub(crate) struct Listeners {
     /// Socket for other forwarders.
     peers: Option<Open>,
     wanted: Vec<Published>,
-    open: BTreeMap<Endpoint, (Published, Open)>,
+    open: SortedMap<Endpoint, (Published, Open)>,
     states: Vec<PortState>,
     /// Name of the cluster, which other forwarders on this machine have as an argument.
     cluster: String,
@@ -116,7 +117,7 @@ impl Listeners {
             inherited: inherited.collect(),
             peers: None,
             wanted: Vec::new(),
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             states: Vec::new(),
             cluster,
             holders: HashMap::new(),
@@ -156,7 +157,7 @@ impl Listeners {
     /// Replaces the published ports. Connections to ports that are no longer published continue.
     pub(crate) fn set(&mut self, ports: Vec<Published>) {
         self.wanted = ports;
-        let wanted: BTreeSet<&Published> = self.wanted.iter().collect();
+        let wanted: SortedSet<&Published> = self.wanted.iter().collect();
         let is_wanted = |address: &SocketAddr, published: &Published| {
             published.ips.contains(&address.ip()) && wanted.contains(published)
         };

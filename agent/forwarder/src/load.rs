@@ -1,6 +1,6 @@
 //! Counts the connections to an instance, and decides whether a host on this machine has room for another one. Pure.
 
-use std::collections::BTreeMap;
+use small_code::SortedMap;
 
 /// A connection is active if its client has sent data in this period or the previous one. In milliseconds.
 pub(crate) const PERIOD_MS: u64 = 5_000;
@@ -34,7 +34,7 @@ impl Load {
 pub(crate) struct Connections {
     open: usize,
     /// Lacks old periods.
-    by_period: BTreeMap<u64, usize>,
+    by_period: SortedMap<u64, usize>,
 }
 
 impl Connections {

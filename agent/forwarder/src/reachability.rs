@@ -3,7 +3,6 @@
 //! Machines with instances are probed in turn. One that has failed, for a probe or a client, is probed in every round
 //! until it answers. Only a probe that keeps failing is reported, so a restart or a busy moment is not.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -54,7 +54,7 @@ pub enum PeerFailure {
 /// Decides which forwarders are probed and reported. Pure.
 #[derive(Debug, Default)]
 pub(crate) struct Reachability {
-    suspects: BTreeMap<SocketAddr, Suspect>,
+    suspects: SortedMap<SocketAddr, Suspect>,
     round: u64,
 }
 
@@ -77,9 +77,9 @@ impl Reachability {
 
     /// Begins a round, and returns the forwarders to probe. `offset` differs between machines, which spreads their
     /// probes.
-    fn next_round(&mut self, peers: &BTreeSet<SocketAddr>, offset: u64) -> BTreeSet<SocketAddr> {
+    fn next_round(&mut self, peers: &SortedSet<SocketAddr>, offset: u64) -> SortedSet<SocketAddr> {
         self.suspects.retain(|peer, _| peers.contains(peer));
-        let mut due: BTreeSet<SocketAddr> = self.suspects.keys().copied().collect();
+        let mut due: SortedSet<SocketAddr> = self.suspects.keys().copied().collect();
         if !peers.is_empty() {
             if self.round.is_multiple_of(ROUNDS_PER_TURN) {
                 let turn = (offset + self.round / ROUNDS_PER_TURN) % peers.len() as u64;
@@ -181,6 +181,8 @@ async fn is_silent(forwarder: SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     const FAILED: Result<(), PeerFailure> = Err(PeerFailure::NoAnswer);

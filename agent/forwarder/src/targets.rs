@@ -1,11 +1,12 @@
 //! The instances of all services, as the near side of a connection sees them: which one is tried first.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::{Mutex, RwLock};
+use small_code::SortedSet;
 use tokio::sync::{Notify, watch};
 
 use crate::Backend;
@@ -234,8 +235,8 @@ impl Targets {
     }
 
     /// Returns the forwarders of all machines that have instances.
-    pub(crate) fn forwarders(&self) -> BTreeSet<SocketAddr> {
-        let mut forwarders = BTreeSet::new();
+    pub(crate) fn forwarders(&self) -> SortedSet<SocketAddr> {
+        let mut forwarders = SortedSet::new();
         for target in self.services.read().values().flatten() {
             forwarders.insert(target.backend.forwarder);
         }

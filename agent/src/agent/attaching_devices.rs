@@ -1,7 +1,7 @@
 //! What containers need for the devices that are assigned to their tasks.
 
 use devices::{Claim, DeviceName};
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{ExecutorKind, FrameworkCapability, FrameworkId, TaskId};
 
 use crate::agent::Agent;
@@ -39,7 +39,7 @@ impl Agent {
             // Later tasks of this executor may have other devices. Files cannot be added then, but
             // permissions can.
             let all = self.options.devices.offered.iter();
-            let all = all.map(|offered| &offered.device).collect_set();
+            let all = all.map(|offered| &offered.device).collect::<SortedSet<_>>();
             let edits = self.options.devices.registry.edits(all);
             let edits = edits.map_err(|error| error.to_string())?.resolve()?;
             devices.edits.nodes = edits.nodes;
@@ -79,15 +79,17 @@ impl Agent {
     /// Describes devices that are visible in a container, and devices that it may open.
     fn describe(&self, visible: &[&Claim], allowed: &[&Claim]) -> Result<ContainerDevices, String> {
         let edits = |claims: &[&Claim]| {
-            let names = claims.iter().map(|claim| &claim.device).collect_set();
+            let names = claims.iter().map(|claim| &claim.device).collect::<SortedSet<_>>();
             let edits = self.options.devices.registry.edits(names);
             edits.map_err(|error| error.to_string())?.resolve()
         };
         let mut devices =
             ContainerDevices { edits: edits(visible)?, allowed: edits(allowed)?.rules() };
         let gpus = visible.iter().map(|claim| &claim.device);
-        let gpus =
-            gpus.filter(|device| device.kind() == NVIDIA).map(DeviceName::name).collect_set();
+        let gpus = gpus
+            .filter(|device| device.kind() == NVIDIA)
+            .map(DeviceName::name)
+            .collect::<SortedSet<_>>();
         if !gpus.is_empty() {
             let gpus = gpus.into_iter().collect::<Vec<_>>().join(",");
             let environment = &mut devices.edits.environment;

@@ -4,9 +4,10 @@
 //! written, so that the next agent knows about it. Changes of frameworks without checkpoints are
 //! not written, and only wait for earlier changes.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use libproc::prelude::*;
+use small_code::SortedSet;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::agent::Agent;
@@ -31,13 +32,13 @@ pub(crate) struct Checkpoints {
     written: u64,
     held: VecDeque<(u64, DeferredAction)>,
     /// Keys with a record on disk.
-    stored: BTreeSet<Key>,
+    stored: SortedSet<Key>,
     /// True if the agent's own record has changed.
     agent_changed: bool,
 }
 
 impl Checkpoints {
-    pub(crate) fn new(store: Option<Store>, stored: BTreeSet<Key>) -> Checkpoints {
+    pub(crate) fn new(store: Option<Store>, stored: SortedSet<Key>) -> Checkpoints {
         let (done, said) = unbounded_channel();
         Checkpoints {
             store,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use libproc::Context;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{AgentId, ExecutorKind};
 
 use crate::agent::Agent;

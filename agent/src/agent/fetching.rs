@@ -10,7 +10,7 @@ use api::agent::TaskOf;
 use containers::ProcessPlacement;
 use images::built::Unpacked;
 use libproc::Context;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 use types::{ContainerId, ExecutorKind, Reason, TaskId, TaskInfo, TaskState, UploadDigest, Uri};
 
 use crate::agent::Agent;
@@ -50,7 +50,7 @@ fn skip_filled_volumes(request: &LaunchRequest, uris: &mut Vec<Uri>) {
     let ProcessPlacement::New(container) = &request.place else {
         return;
     };
-    let (mut needed, mut skipped) = (BTreeSet::new(), BTreeSet::new());
+    let (mut needed, mut skipped) = (SortedSet::new(), SortedSet::new());
     for volume in &container.volumes {
         let Some(named) = &volume.named else { continue };
         let Some(from) = &named.fill_from else { continue };

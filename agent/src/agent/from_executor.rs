@@ -4,7 +4,7 @@ use api::agent::{ExecutorUpdate, RegisterExecutor, TaskOf, ToFramework};
 use api::executor::{Acknowledged, Executing, Launch, Registered, Shutdown};
 use libproc::prelude::*;
 use libproc::security::Shown;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{ContainerId, TaskStatus};
 use types::{ExecutorId, ExecutorKind, FrameworkId, Reason, Source, TaskId, TaskState};
 
@@ -123,7 +123,7 @@ impl Agent {
             && executor.tasks.values().all(|task| task.state.is_terminal());
         let roles = executor.tasks.iter();
         let roles = roles.map(|(id, task)| (id.clone(), task.role.clone()));
-        let roles = roles.collect_map();
+        let roles = roles.collect::<SortedMap<_, _>>();
         self.stop_timeout(&container_id, ctx);
         for batch in queued {
             let first = batch.tasks().first();

@@ -9,7 +9,7 @@ use api::agent::{MakeDirectory, ReadFile, TaskOf, WriteFile};
 use executor::TASKS;
 use libproc::prelude::*;
 use libproc::text::Chain;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{ExecutorKind, Task};
 
 use crate::agent::Agent;
@@ -179,7 +179,7 @@ impl Handler<GetAgent> for Agent {
             unacknowledged: {
                 let sees_all = client.sees_all();
                 let seen = tasks.iter().filter(|_| !sees_all);
-                let seen = seen.map(TaskOf::from).collect_set();
+                let seen = seen.map(TaskOf::from).collect::<SortedSet<_>>();
                 let all = self.updates.unacknowledged();
                 let all = all.filter(|of| sees_all || seen.contains(*of));
                 all.cloned().collect()

@@ -1,7 +1,6 @@
 //! Watches the disks of the agent. While one of them is full, the agent takes no new tasks, removes
 //! unused sandboxes and images, and reports the problem to its master.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -12,6 +11,7 @@ use api::agent::TaskOf;
 use libproc::metrics::Gauge;
 use libproc::{Context, Timer};
 use nix::sys::statvfs::{FsFlags, statvfs};
+use small_code::SortedSet;
 use types::{Reason, TaskState, TaskStatus};
 
 use crate::agent::Agent;
@@ -162,7 +162,7 @@ impl Agent {
 /// Measures the disks with these directories, and tries to write to them. Each disk is returned
 /// once. Directories that do not exist are left out.
 fn examine(directories: &[PathBuf]) -> Vec<Disk> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let mut disks = Vec::new();
     for directory in directories {
         let Ok(metadata) = fs::metadata(directory) else {

@@ -1,10 +1,11 @@
 //! Admission of tasks: whether a task can run here, and what has to be started for it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use api::agent::TaskOf;
 use api::executor::Executing;
 use libproc::Pid;
+use small_code::SortedMap;
 use types::{CommandInfo, ContainerId, ExecutorId, ExecutorInfo, ExecutorKind, FrameworkId};
 use types::{FrameworkInfo, Resource, ResourceName, ResourceQuantities, Resources, Role};
 use types::{Task, TaskInfo};
@@ -192,7 +193,7 @@ impl AgentState {
         let framework_id = framework_id.expect("checked with the tasks");
         let entry = self.frameworks.entry(framework_id.clone()).or_insert_with(|| Framework {
             info: framework.clone(),
-            executors: BTreeMap::new(),
+            executors: SortedMap::new(),
             ending: false,
             tasks: HashMap::new(),
         });

@@ -2,7 +2,7 @@
 
 use devices::{Book, Claim, Offered};
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{FrameworkId, ResourceName, Resources, TaskId, TaskInfo};
 
 use super::{AgentState, Executor, RejectReason};
@@ -73,7 +73,7 @@ impl AgentState {
         tasks: &[TaskInfo],
     ) -> Result<Vec<Assigned>, RejectReason> {
         let names = self.devices.resources().into_iter();
-        let names = names.filter_map(|name| ResourceName::new(name).ok()).collect_set();
+        let names = names.filter_map(|name| ResourceName::new(name).ok()).collect::<SortedSet<_>>();
         let executor = executor.map(|resources| (None, resources));
         let tasks = tasks.iter().map(|task| (Some(&task.task_id), &task.resources));
         let mut all: Vec<Assigned> = Vec::new();

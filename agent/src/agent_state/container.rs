@@ -1,9 +1,8 @@
 //! A container: the record of its executor, and everything that the agent is doing for it.
 
-use std::collections::BTreeMap;
-
 use api::secrets::SecretValues;
 use libproc::Timer;
+use small_code::SortedMap;
 use types::{ContainerId, FrameworkId, TaskUsage, Uri};
 
 use super::Executor;
@@ -34,9 +33,9 @@ pub(crate) struct Activity {
     /// Ends the executor if it does not register or reconnect in time.
     pub(crate) timeout: Option<Timer>,
     /// Files that are being fetched, by the number of the job.
-    pub(crate) fetches: BTreeMap<u64, FetchJob>,
+    pub(crate) fetches: SortedMap<u64, FetchJob>,
     /// Images that are being pulled, by the id under which the container stores them.
-    pub(crate) images: BTreeMap<ContainerId, Purpose>,
+    pub(crate) images: SortedMap<ContainerId, Purpose>,
     /// Secrets of tasks in groups, until their executor receives them.
     pub(crate) secrets: GroupSecrets,
     /// Nested containers, and commands that were started in the container.

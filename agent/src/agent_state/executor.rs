@@ -1,11 +1,12 @@
 //! An executor, and the tasks that it has received or is waiting for.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 
 use api::executor::Executing;
 use libproc::Pid;
 use networks::Network;
+use small_code::{SortedMap, SortedSet};
 use types::{ContainerId, ExecutorInfo, ExecutorKind, Holding, Resource, Resources, Role};
 use types::{Task, TaskId, TaskInfo};
 
@@ -51,14 +52,14 @@ pub(crate) struct Executor {
     /// Devices of its container, by task.
     pub(crate) devices: Vec<Assigned>,
     /// Boxed because map nodes have room for eleven entries, and most executors have one.
-    pub(crate) tasks: BTreeMap<TaskId, Box<Task>>,
+    pub(crate) tasks: SortedMap<TaskId, Box<Task>>,
     /// Batches that wait for the registration, in order of their numbers.
     pub(crate) queued: VecDeque<(u64, Batch)>,
     /// Numbers of batches that wait for files or images.
-    pub(crate) held: BTreeSet<u64>,
+    pub(crate) held: SortedSet<u64>,
     /// Tasks that a framework or an operator has requested to kill, until their final status is acknowledged. Needed
     /// only while the agent stops, so it is not stored.
-    pub(crate) killed: BTreeSet<TaskId>,
+    pub(crate) killed: SortedSet<TaskId>,
     /// Most recent tasks that have ended and been acknowledged.
     pub(crate) ended: VecDeque<Task>,
 }
@@ -154,10 +155,10 @@ impl Executor {
             gives_secrets: true,
             outcome: None,
             devices: Vec::new(),
-            tasks: BTreeMap::new(),
+            tasks: SortedMap::new(),
             queued: VecDeque::new(),
-            held: BTreeSet::new(),
-            killed: BTreeSet::new(),
+            held: SortedSet::new(),
+            killed: SortedSet::new(),
             ended: VecDeque::new(),
         }
     }

@@ -1,11 +1,10 @@
 //! Conversion between the state of an agent and the records of its checkpoint.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-
+use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
 
 use api::agent::TaskOf;
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 use types::{ContainerId, FrameworkId, Resources, Task};
 
 use super::{AgentState, Batch, Container, ContainerSettings, Executor, ExecutorSlot};
@@ -15,7 +14,7 @@ use crate::life::Life;
 
 impl AgentState {
     /// Returns the keys of records that have changed since the last call.
-    pub(crate) fn take_changed(&mut self) -> BTreeSet<Key> {
+    pub(crate) fn take_changed(&mut self) -> SortedSet<Key> {
         std::mem::take(&mut self.changed)
     }
 
@@ -109,13 +108,13 @@ impl AgentState {
         let mut state = AgentState::new(total);
         for FrameworkRecord { framework_id, info, ending } in frameworks {
             let framework =
-                Framework { info, executors: BTreeMap::new(), ending, tasks: HashMap::new() };
+                Framework { info, executors: SortedMap::new(), ending, tasks: HashMap::new() };
             state.frameworks.insert(framework_id, framework);
         }
         for record in executors {
             state.restore_executor(record);
         }
-        let mut batches: BTreeMap<u64, (FrameworkId, TaskRecord, Vec<Waiting>)> = BTreeMap::new();
+        let mut batches: SortedMap<u64, (FrameworkId, TaskRecord, Vec<Waiting>)> = SortedMap::new();
         for record in tasks {
             state.restore_task(&record);
             if let Some(waiting) = record.waiting.clone() {
@@ -180,10 +179,10 @@ impl AgentState {
             gives_secrets,
             outcome,
             devices,
-            tasks: BTreeMap::new(),
+            tasks: SortedMap::new(),
             queued: VecDeque::new(),
-            held: BTreeSet::new(),
-            killed: BTreeSet::new(),
+            held: SortedSet::new(),
+            killed: SortedSet::new(),
             ended: VecDeque::new(),
         };
         let slot = match phase {

@@ -1,8 +1,7 @@
 //! Container settings of an executor and its tasks.
 
-use std::collections::BTreeMap;
-
 use mesos_api::convert::UsedSecrets;
+use small_code::SortedMap;
 use types::{ExecutorInfo, ExecutorKind, Opaque, TaskId};
 
 use crate::containerizer::{ContainerRequest, Demand, Requirement};
@@ -15,7 +14,7 @@ pub(crate) struct ContainerSettings {
     /// specified.
     own: Option<Box<ContainerRequest>>,
     /// Settings of the tasks in groups that have a container in that of their executor.
-    tasks: BTreeMap<TaskId, ContainerRequest>,
+    tasks: SortedMap<TaskId, ContainerRequest>,
 }
 
 impl ContainerSettings {
@@ -24,7 +23,7 @@ impl ContainerSettings {
             ExecutorKind::Command => None, // added with its task
             ExecutorKind::Default | ExecutorKind::Custom => ContainerRequest::of_executor(info),
         };
-        ContainerSettings { own: own.map(Box::new), tasks: BTreeMap::new() }
+        ContainerSettings { own: own.map(Box::new), tasks: SortedMap::new() }
     }
 
     /// Adds the settings of a task. Executors of frameworks decode those of their tasks themselves.

@@ -3,7 +3,6 @@
 //! They are encoded as MessagePack with field names, so that later versions can add fields with a
 //! default.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -14,7 +13,7 @@ use libproc::Pid;
 use networks::Network;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{
     AgentInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Holding,
 };
@@ -206,7 +205,7 @@ impl Key {
 
 impl Snapshot {
     /// Returns the keys of all records.
-    pub(crate) fn keys(&self) -> BTreeSet<Key> {
+    pub(crate) fn keys(&self) -> SortedSet<Key> {
         let agent = self.agent.iter().map(|_| Key::Agent);
         let frameworks = self.frameworks.iter();
         let frameworks = frameworks.map(|record| Key::Framework(record.framework_id.clone()));
@@ -217,7 +216,7 @@ impl Snapshot {
         let tasks = self.tasks.iter().map(|record| Key::Task(TaskOf::from(&record.task)));
         let streams = self.streams.iter().map(|record| Key::Stream(record.of.clone()));
         let keys = agent.chain(frameworks).chain(executors);
-        keys.chain(tasks).chain(streams).collect_set()
+        keys.chain(tasks).chain(streams).collect::<SortedSet<_>>()
     }
 
     /// Decodes the records of a store.

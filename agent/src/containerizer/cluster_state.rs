@@ -9,7 +9,7 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 /// Directory below which the package keeps the state of all daemons.
 const PACKAGE: &str = "/var/lib/tepui";

@@ -1,19 +1,18 @@
 //! Assigns processors to containers: the least used ones, on the same NUMA node if possible.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use containers::Cpuset;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap};
 
 /// Processors of the machine, and their assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cores {
     /// Processors of each NUMA node, by its number.
-    nodes: BTreeMap<u32, Vec<u32>>,
+    nodes: SortedMap<u32, Vec<u32>>,
     /// Processors of each container, and its load on each of them in thousandths.
-    taken: BTreeMap<String, (Vec<u32>, u64)>,
+    taken: SortedMap<String, (Vec<u32>, u64)>,
 }
 
 impl Cores {
@@ -27,11 +26,11 @@ impl Cores {
             let cpus = numbers(&read(&entry.path().join("cpulist")));
             (!cpus.is_empty()).then_some((number, cpus))
         });
-        let mut nodes = nodes.collect_map();
+        let mut nodes = nodes.collect::<SortedMap<_, _>>();
         if nodes.is_empty() {
             nodes.insert(0, numbers(&read(&system.join("cpu/online"))));
         }
-        let taken = BTreeMap::new();
+        let taken = SortedMap::new();
         Cores { nodes, taken }
     }
 
@@ -98,6 +97,8 @@ fn list(numbers: &[u32]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     fn cores() -> Cores {

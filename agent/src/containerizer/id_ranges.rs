@@ -3,7 +3,6 @@
 //! Files in volumes have these ids, so a range is never changed, and is stored beside the volumes. It follows from the
 //! id of the user unless that range is taken. So machines usually agree, and a volume can be copied to another one.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::ops::Range;
@@ -11,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use containers::{MappedIds, account_named, account_with_id, read_text};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 /// First id of all ranges. It is above the ids that useradd, SSSD and systemd assign by default.
 const FIRST: u32 = 0x7800_0000;
@@ -31,7 +31,7 @@ pub(super) struct IdRanges {
 struct Stored {
     format: u32,
     /// First id of each range, by the id of its user.
-    ranges: BTreeMap<u32, u32>,
+    ranges: SortedMap<u32, u32>,
 }
 
 impl IdRanges {
@@ -76,7 +76,7 @@ impl IdRanges {
     fn read(&self) -> io::Result<Stored> {
         let stored: Stored = match fs::read(&self.file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Stored { format: FORMAT, ranges: BTreeMap::new() }
+                Stored { format: FORMAT, ranges: SortedMap::new() }
             }
             bytes => serde_json::from_slice(&bytes?)?,
         };

@@ -1,13 +1,14 @@
 //! Isolation of containers, configured by the names of Mesos isolators.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+
+use small_code::SortedSet;
 
 /// Isolators of a Linux container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Isolation {
-    isolators: BTreeSet<Isolator>,
+    isolators: SortedSet<Isolator>,
     /// True with `cgroups/all`: uses all controllers that the machine has.
     all_groups: bool,
 }
@@ -118,7 +119,7 @@ impl FromStr for Isolation {
     type Err = UnknownIsolator;
 
     fn from_str(text: &str) -> Result<Isolation, UnknownIsolator> {
-        let (mut all, mut all_groups) = (BTreeSet::new(), false);
+        let (mut all, mut all_groups) = (SortedSet::new(), false);
         for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
             if word == ALL_GROUPS {
                 let groups = WORDS.iter().filter(|(word, _)| is_group(word));

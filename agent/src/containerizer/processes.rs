@@ -3,7 +3,7 @@
 use std::fs;
 
 use containers::{Namespaces, read_text};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 /// Maximum number of generations between the first process of a container and one in its
 /// namespaces.

@@ -1,7 +1,7 @@
 //! Index of the fetcher cache: its files, current downloads, and which files to remove next. Plain
 //! data without I/O; the files are in a [`CacheDir`](super::cache_dir::CacheDir).
 
-use std::collections::BTreeMap;
+use small_code::SortedMap;
 
 use crate::helper::JobId;
 
@@ -22,7 +22,7 @@ pub(crate) struct Key {
 pub(crate) struct Cache {
     capacity: u64,
     used: u64,
-    entries: BTreeMap<Key, Entry>,
+    entries: SortedMap<Key, Entry>,
     /// Number of claims so far. Shows which files were used last.
     claims: u64,
 }
@@ -62,7 +62,7 @@ pub(crate) struct AddOutcome {
 impl Cache {
     /// Creates an empty cache with a maximum size in bytes.
     pub(crate) fn new(capacity: u64) -> Cache {
-        Cache { capacity, used: 0, entries: BTreeMap::new(), claims: 0 }
+        Cache { capacity, used: 0, entries: SortedMap::new(), claims: 0 }
     }
 
     /// Returns the maximum and the current size in bytes.
@@ -142,6 +142,8 @@ impl Cache {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
     use types::ContainerId;
 

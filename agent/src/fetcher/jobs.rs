@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use small_code::SortedSet;
 use tokio::sync::watch;
 use types::{UploadDigest, Uri};
 
@@ -246,8 +247,8 @@ impl Fetching {
         &mut self,
         job: &mut FetchJob,
         succeeded: bool,
-    ) -> BTreeSet<JobId> {
-        let mut waiting = BTreeSet::new();
+    ) -> SortedSet<JobId> {
+        let mut waiting = SortedSet::new();
         if let (Some(download), Some(upload)) = (job.download.take(), job.uploads.front())
             && download.is_claimed
         {

@@ -1,7 +1,5 @@
 //! HTTP endpoints about the agent itself: version, flags and health.
 
-use std::collections::BTreeMap;
-
 use api::access::{Object, Permission};
 use api::authentication::Realm;
 use api::authority::{NotAllowed, Requester};
@@ -10,6 +8,7 @@ use libproc::prelude::*;
 use mesos_api::agent::call::SetLoggingLevel;
 use mesos_api::verbosity::toggled;
 use serde_json::{Value, json};
+use small_code::SortedMap;
 use types::format_duration;
 
 use super::operator::{log_level, logging_level};
@@ -106,10 +105,10 @@ pub(super) fn toggle(agent: &mut Agent, request: Request, ctx: &mut Context<Agen
 
 impl Agent {
     /// Returns the options of the agent, by flag name.
-    pub(super) fn flags(&self) -> BTreeMap<&'static str, String> {
+    pub(super) fn flags(&self) -> SortedMap<&'static str, String> {
         let options = &self.options;
         let asks = |realm| options.authentication.requires(realm).to_string();
-        BTreeMap::from([
+        SortedMap::from([
             ("authenticate_http_executors", self.requires_token.to_string()),
             ("authenticate_http_readonly", asks(Realm::AgentReadOnly)),
             ("authenticate_http_readwrite", asks(Realm::AgentReadWrite)),

@@ -1,9 +1,8 @@
 //! Resources in the JSON format of Apache Mesos, with one value for each name.
 
-use std::collections::BTreeMap;
-
 use mesos_api::convert::{ResourceFormat, resources_for};
 use serde_json::{Map, Value, json};
+use small_code::SortedMap;
 use types::{Resource, Resources};
 
 /// Resources that are always listed, even if they are zero.
@@ -54,8 +53,8 @@ pub(super) fn in_full<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> 
     resources.iter().map(mesos_api::Message::to_value).collect()
 }
 
-fn by_role(resources: &Resources) -> BTreeMap<String, Vec<&Resource>> {
-    let mut by_role = BTreeMap::<_, Vec<&Resource>>::new();
+fn by_role(resources: &Resources) -> SortedMap<String, Vec<&Resource>> {
+    let mut by_role = SortedMap::<_, Vec<&Resource>>::new();
     for resource in resources.iter() {
         if let Some(role) = resource.reservation_role() {
             by_role.entry(role.to_string()).or_default().push(resource);

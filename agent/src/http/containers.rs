@@ -13,7 +13,7 @@ use mesos_api::agent::response::Container;
 use mesos_api::{BlkioOperation, BlkioStatistics, BlkioValue, ContainerStatus, DeviceNumber};
 use mesos_api::{ResourceStatistics, ThrottlingStatistics};
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{FrameworkId, Scalar};
 
 use super::files::later;

@@ -7,7 +7,6 @@
 
 mod search;
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,8 +18,8 @@ use mesos_api::{FileInfo, TimeInfo};
 use nix::errno::Errno;
 use nix::unistd::{Gid, Group, Uid, User};
 use serde_json::{Value, json};
+use small_code::SortedMap;
 use tokio::sync::mpsc;
-use types::small_code::Collect;
 
 use super::{ApiError, Query, page};
 use crate::agent::Agent;
@@ -126,7 +125,7 @@ pub(super) fn download(agent: &mut Agent, request: Request, ctx: &mut Context<Ag
 pub(super) fn debug(agent: &mut Agent, request: Request, _: &mut Context<Agent>) -> Answer {
     let attached = agent.attached().collect();
     let attached = agent.without_hidden(&agent.client(&request), attached);
-    let attached = attached.into_iter().collect_map();
+    let attached = attached.into_iter().collect::<SortedMap<_, _>>();
     page(&request, &json!(attached))
 }
 
@@ -316,8 +315,8 @@ fn missing(path: &str) -> ApiError {
 /// Caches the names of users and groups.
 #[derive(Default)]
 struct Names {
-    users: BTreeMap<u32, String>,
-    groups: BTreeMap<u32, String>,
+    users: SortedMap<u32, String>,
+    groups: SortedMap<u32, String>,
 }
 
 impl Names {

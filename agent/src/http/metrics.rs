@@ -1,13 +1,12 @@
 //! The endpoints `/metrics/snapshot` and GET_METRICS. They return the metrics of Apache Mesos's
 //! agent and those of the node.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
 use serde_json::{Map, Value, json};
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{Holding, ResourceName, Task, TaskState, VolumeFiles};
 
 use super::{Query, page};
@@ -18,7 +17,7 @@ use crate::agent_state::Phase;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Metrics by name.
-pub(super) type Metrics = BTreeMap<String, f64>;
+pub(super) type Metrics = SortedMap<String, f64>;
 
 /// Returns the metrics whose names start with `prefix`. Those that are not available within
 /// `timeout` are left out.
@@ -43,7 +42,7 @@ pub(super) fn serve(agent: &mut Agent, request: Request, ctx: &mut Context<Agent
 }
 
 pub(super) fn system_stats(_: &mut Agent, request: Request, _: &mut Context<Agent>) -> Answer {
-    let metrics: Metrics = mesos_api::system::metrics().into_iter().collect_map();
+    let metrics: Metrics = mesos_api::system::metrics().into_iter().collect::<SortedMap<_, _>>();
     let names = [
         ("avg_load_1min", "system/load_1min"),
         ("avg_load_5min", "system/load_5min"),
@@ -53,12 +52,13 @@ pub(super) fn system_stats(_: &mut Agent, request: Request, _: &mut Context<Agen
         ("mem_total_bytes", "system/mem_total_bytes"),
     ];
     let known = names.iter().filter_map(|(name, metric)| Some((*name, metrics.get(*metric)?)));
-    page(&request, &json!(known.collect_map()))
+    page(&request, &json!(known.collect::<SortedMap<_, _>>()))
 }
 
 impl Agent {
     pub(super) fn metrics(&self) -> Metrics {
-        let mut metrics: Metrics = mesos_api::system::metrics().into_iter().collect_map();
+        let mut metrics: Metrics =
+            mesos_api::system::metrics().into_iter().collect::<SortedMap<_, _>>();
         let mut set = |name: &str, value: f64| {
             metrics.insert(format!("slave/{name}"), value);
         };

@@ -1,7 +1,7 @@
 //! Starts, reaps and ends the executors of a zygote.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::HashMap,
     fs::File,
     io::{self, ErrorKind, Read},
     mem,
@@ -15,9 +15,9 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::{ForkResult, Pid},
 };
+use small_code::{SortedMap, SortedSet};
 use tracing::warn;
 use types::TaskUsage;
-use types::small_code::Collect;
 
 use super::{
     Destroy, ExitStatus, LaunchRequest, What, attended::ASKED, child::Prepared, descriptors,
@@ -36,16 +36,16 @@ pub(super) struct Executors {
     run: RunExecutor,
     /// Descriptors of the zygote that executors must close.
     inherited: Vec<i32>,
-    executors: BTreeMap<Pid, Executor>,
+    executors: SortedMap<Pid, Executor>,
     by_container: HashMap<String, Pid>,
     /// Forked processes that have not reported yet whether their program could be executed.
-    starting: BTreeMap<Pid, Starting>,
+    starting: SortedMap<Pid, Starting>,
     /// Executors to be killed, by time.
-    deadlines: BTreeSet<(Instant, Pid)>,
+    deadlines: SortedSet<(Instant, Pid)>,
     /// Executors that have exited while orphans are left.
     leaving: Vec<ExitedExecutor>,
     /// Exit statuses of executors with checkpoints, until an agent has stored them.
-    kept: BTreeMap<String, ExitedExecutor>,
+    kept: SortedMap<String, ExitedExecutor>,
     orphans: Orphans,
     child_died: bool,
     reports: Vec<Report>,
@@ -100,12 +100,12 @@ impl Executors {
         Executors {
             run,
             inherited: Vec::new(),
-            executors: BTreeMap::new(),
+            executors: SortedMap::new(),
             by_container: HashMap::new(),
-            starting: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
+            starting: SortedMap::new(),
+            deadlines: SortedSet::new(),
             leaving: Vec::new(),
-            kept: BTreeMap::new(),
+            kept: SortedMap::new(),
             orphans: Orphans::open(),
             child_died: false,
             reports: Vec::new(),
@@ -162,7 +162,7 @@ impl Executors {
     pub(super) fn abandon(&mut self, now: Instant, grace: Duration) {
         let bound = self.executors.iter();
         let bound = bound.filter(|(_, executor)| !executor.outlives_agent);
-        let bound = bound.map(|(pid, _)| *pid).collect_set();
+        let bound = bound.map(|(pid, _)| *pid).collect::<SortedSet<_>>();
         for pid in &bound {
             self.announce(*pid);
             self.kill_by(*pid, now + grace);
@@ -171,8 +171,8 @@ impl Executors {
     }
 
     /// Asks executors and their processes to end, unless that was done before.
-    fn ask_to_end(&mut self, executors: BTreeSet<Pid>) {
-        let mut others = BTreeSet::new();
+    fn ask_to_end(&mut self, executors: SortedSet<Pid>) {
+        let mut others = SortedSet::new();
         for pid in executors {
             let Some(executor) = self.executors.get_mut(&pid) else {
                 continue;
@@ -199,7 +199,7 @@ impl Executors {
     /// need these files, such as their sandbox, even if they have a mount namespace for the names of services.
     pub(super) fn processes_with_hidden_files(&self) -> Vec<u32> {
         let isolated = self.executors.iter().filter(|(_, it)| it.hides_files);
-        let roots = isolated.map(|(pid, _)| *pid).collect_set();
+        let roots = isolated.map(|(pid, _)| *pid).collect::<SortedSet<_>>();
         let table = processes::scan().unwrap_or_default(); // fails without `/proc`, and so without containers
         let family = processes::family(&table, &roots).into_iter();
         family.map(|pid| pid.as_raw() as u32).collect()
@@ -374,7 +374,7 @@ impl Executors {
 
     /// Asks all executors and their processes to end, and kills each after its own grace period.
     pub(super) fn terminate(&mut self, now: Instant) {
-        let all = self.executors.keys().copied().collect_set();
+        let all = self.executors.keys().copied().collect::<SortedSet<_>>();
         for pid in &all {
             self.announce(*pid);
             let grace = self.executors.get(pid).and_then(|executor| executor.grace);
@@ -558,7 +558,7 @@ fn ask(executor: Pid, stop_signal: i32) {
 
 /// Sends SIGTERM to these executors and all their descendants. A process id could only be reused
 /// meanwhile if the system had gone through all of them.
-fn terminate(roots: BTreeSet<Pid>) {
+fn terminate(roots: SortedSet<Pid>) {
     if roots.is_empty() || was_sent_to_all(Signal::SIGTERM as i32) {
         return;
     }

@@ -1,7 +1,8 @@
 //! The agent's side of the launcher: starts the zygote, sends requests and receives reports.
 
+use std::collections::BTreeMap;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     io,
     os::{fd::OwnedFd, unix::net},
     path::{Path, PathBuf},
@@ -10,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use small_code::{Collect as _, SortIndirect as _};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -20,7 +22,6 @@ use tokio::{
     task,
 };
 use tracing::{error, warn};
-use types::small_code::{Collect, SortIndirect};
 
 use super::{
     Destroy, ExitStatus, Launch, LaunchError, LaunchRequest, LauncherEvent, Launching,

@@ -10,7 +10,6 @@
 //! It cannot hit unrelated processes: the id of a child is not reused until it has been reaped.
 
 use std::{
-    collections::BTreeMap,
     fs::File,
     io,
     os::{
@@ -24,6 +23,7 @@ use nix::{
     sys::signal::{Signal, kill, killpg},
     unistd::{Pid, getpgid, getpgrp},
 };
+use small_code::SortedMap;
 use tracing::warn;
 
 use super::processes;
@@ -38,7 +38,7 @@ pub(super) struct Orphans {
     /// The kernel's list of child processes. `None`: not supported by this kernel.
     children: Option<File>,
     /// Orphans that have been killed but not reaped, with the time of the signal.
-    killed: BTreeMap<Pid, Instant>,
+    killed: SortedMap<Pid, Instant>,
 }
 
 impl Orphans {
@@ -46,7 +46,7 @@ impl Orphans {
     pub(super) fn open() -> Orphans {
         let me = Pid::this();
         let children = File::open(format!("/proc/self/task/{me}/children")).ok();
-        Orphans { children, killed: BTreeMap::new() }
+        Orphans { children, killed: SortedMap::new() }
     }
 
     /// Returns the descriptor, which children must close.

@@ -3,12 +3,13 @@
 //! Reading the table takes milliseconds on a busy machine. It is only done after failures, when the
 //! agent or the zygote has exited.
 
-use std::{collections::BTreeSet, io};
+use std::io;
 
 use nix::{
     sys::signal::{Signal, kill, killpg},
     unistd::Pid,
 };
+use small_code::SortedSet;
 
 /// A process with its parent and session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +26,8 @@ pub(super) fn scan() -> io::Result<Vec<Process>> {
 
 /// Returns the processes that are in `roots`, belong to the session of one of them, or descend from
 /// such a process.
-pub(super) fn family(processes: &[Process], roots: &BTreeSet<Pid>) -> BTreeSet<Pid> {
-    let mut family = BTreeSet::new();
+pub(super) fn family(processes: &[Process], roots: &SortedSet<Pid>) -> SortedSet<Pid> {
+    let mut family = SortedSet::new();
     loop {
         let before = family.len();
         for process in processes {

@@ -1,12 +1,13 @@
 //! Ends executors whose zygote was killed. Since they have no parent that tracks them, this
 //! searches the whole process table, and verifies that a process belongs to an executor.
 
-use std::{collections::BTreeSet, fs, path::Path, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use small_code::SortedSet;
 use tracing::warn;
 
 use super::processes::{self, Process};
@@ -31,7 +32,7 @@ pub(crate) async fn kill_all(executors: Vec<(u32, &Path)>) {
     if executors.is_empty() {
         return;
     }
-    let mut roots = BTreeSet::new();
+    let mut roots = SortedSet::new();
     for round in 0..ROUNDS_MAX {
         let table = match processes::scan() {
             Ok(table) => table,

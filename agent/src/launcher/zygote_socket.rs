@@ -15,7 +15,7 @@ use std::{
 };
 
 use nix::libc;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 /// Socket of a zygote. Dropping it removes the file.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use networks::cni::{self, NetworkConfig, PluginNetwork};
 use networks::{Bridge, BridgePort, Network, PortMaps, PublishedPort, ServiceRanges};
+use small_code::Collect as _;
 use tokio::sync::oneshot;
 use types::ContainerId;
-use types::small_code::Collect;
 
 use super::firewall::{FirewallWatch, Tested};
 use super::forwarder::Forwarding;

@@ -4,7 +4,7 @@
 //! The forwarder is started when there is a service, a published port or a container with a network for the first time.
 //! It is a process of its own, which continues while the agent restarts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -20,6 +20,7 @@ use forwarder::{BlockedPorts, Command, ContainerNetwork, Directory, Event, Forwa
 use forwarder::{NamedService, PeerFailure, Published, Unreachable, Verdict, Watchdog};
 use networks::{ServiceRange, advice_for_ports};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use tokio::sync::{mpsc, oneshot};
 use types::{AgentId, FrameworkId, Task, TaskState};
 
@@ -64,7 +65,7 @@ pub(crate) struct Forwarding {
     /// Containers for which the forwarder is the name server.
     containers: Vec<ContainerNetwork>,
     /// Tasks that are ended when their connections have ended.
-    ending: BTreeMap<Arc<str>, KillTask>,
+    ending: SortedMap<Arc<str>, KillTask>,
     /// True while changed routes wait to be written.
     is_saving: bool,
     /// True if the forwarder lacks file descriptors.

@@ -5,12 +5,11 @@
 //! keeps sandboxes for a few minutes even then.
 
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap};
 
 /// The whole disk, in millionths.
 const WHOLE_PPM: u32 = 1_000_000;
@@ -51,13 +50,13 @@ impl Policy {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Collector {
     policy: Policy,
-    unused: BTreeMap<PathBuf, Duration>,
+    unused: SortedMap<PathBuf, Duration>,
 }
 
 impl Collector {
     /// Creates an empty list.
     pub fn new(policy: Policy) -> Collector {
-        Collector { policy, unused: BTreeMap::new() }
+        Collector { policy, unused: SortedMap::new() }
     }
 
     /// Marks a directory as unused since `since`, which replaces an earlier time.

@@ -18,7 +18,7 @@ use nix::{
     fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
     sys::stat::{Mode, SFlag, fstat, lstat},
 };
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::{Sandbox, SandboxError};
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use containers::ProcessPlacement;
 use libproc::prelude::*;
+use small_code::SortIndirect;
 use types::ContainerId;
-use types::small_code::SortIndirect;
 
 use super::{Kind, Started, files};
 use crate::agent::Agent;

@@ -13,8 +13,8 @@ use std::path::Path;
 use executor::TASKS;
 use executor::environment::CONTAINER_ID;
 use nix::unistd::geteuid;
+use small_code::Collect as _;
 use types::TaskId;
-use types::small_code::Collect;
 
 use crate::containerizer::{GENERATIONS, descendants};
 

@@ -1,7 +1,7 @@
 //! Problems of persistent volumes, for operators.
 
 use api::master::AgentProblem;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{Holding, Resource, Resources, VolumeFiles};
 
 use super::Volumes;
@@ -18,7 +18,7 @@ impl Volumes {
             problems.push(AgentProblem { code: code.to_owned(), text, blocks_tasks: false });
         };
         let disks = total.iter().filter_map(|it| self.missing_disk(it));
-        for root in disks.collect_set() {
+        for root in disks.collect::<SortedSet<_>>() {
             let root = root.display();
             let text = format!(
                 "the disk of {root} is missing, so no task can use volumes there. Mount it, or remove it from --resources of \

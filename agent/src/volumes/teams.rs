@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use containers::TeamId;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{Holding, Resource};
 
 use super::Volumes;
@@ -58,7 +58,7 @@ impl Volumes {
     /// Sets whether other users can reach volumes by their paths on the machine. Images make volumes readable for all.
     pub(crate) fn guard(&self, holdings: &[Holding], is_closed: bool) {
         let disks = holdings.iter().filter_map(|it| Some(self.on_disk(it.volume()?)));
-        for disk in disks.collect_set() {
+        for disk in disks.collect::<SortedSet<_>>() {
             let mode = Permissions::from_mode(if is_closed { 0o700 } else { 0o755 });
             if let Err(error) = fs::set_permissions(disk.join("roles"), mode)
                 && error.kind() != ErrorKind::NotFound

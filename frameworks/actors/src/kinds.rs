@@ -2,7 +2,6 @@
 //! kind.
 
 use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 
@@ -10,6 +9,7 @@ use durable::Client;
 use durable::hosting::{EntityKinds, Error, Result, client_of};
 use libproc::__private::share_equal;
 use libproc::{Node, SpawnOnError, Spawnable, Upid};
+use small_code::SortedMap;
 
 use crate::arguments::{LongParts, join};
 use crate::panics::Panic;
@@ -20,7 +20,7 @@ type Encoded<'a> = (&'a [u8], LongParts);
 /// The kinds of a program.
 #[derive(Clone, Default)]
 pub(crate) struct Kinds {
-    actors: BTreeMap<&'static str, Kind>,
+    actors: SortedMap<&'static str, Kind>,
     pub(crate) entities: EntityKinds,
     /// The client of the entities, for the node that uses this copy.
     pub(crate) client: OnceLock<Client>,

@@ -1,9 +1,9 @@
 //! Notifications about actors that have lost their state.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use libproc::Pid;
+use small_code::SortedMap;
 use tokio::sync::Notify;
 
 use crate::fleet::{ActorNumber, Loss};
@@ -30,7 +30,7 @@ struct Shared {
 /// is bounded by the number of actors.
 #[derive(Debug, Default)]
 struct Unread {
-    losses: BTreeMap<ActorNumber, Loss>,
+    losses: SortedMap<ActorNumber, Loss>,
     is_over: bool,
 }
 

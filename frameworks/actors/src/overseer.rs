@@ -13,7 +13,6 @@ mod starting;
 mod stopping;
 mod waiting;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +21,7 @@ use api::master::AgentSummary;
 use libproc::Life;
 use libproc::prelude::*;
 use sdk::Remote;
+use small_code::{SortedMap, SortedSet};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use types::{Offer, TaskRequest};
@@ -59,14 +59,14 @@ pub(crate) struct Overseer {
     scheduler: Option<Remote<Scheduler>>,
     /// The requests last sent to the scheduler.
     requests: Vec<TaskRequest>,
-    hosts: BTreeMap<HostNumber, Pid<Hosting>>,
-    lives: BTreeMap<HostNumber, Life>,
-    numbers: BTreeMap<Upid, HostNumber>,
+    hosts: SortedMap<HostNumber, Pid<Hosting>>,
+    lives: SortedMap<HostNumber, Life>,
+    numbers: SortedMap<Upid, HostNumber>,
     /// The machines of hosts that were found dead before their agent has reported why.
-    unexplained: BTreeMap<HostNumber, String>,
+    unexplained: SortedMap<HostNumber, String>,
     waiting: Waiting,
     /// The ids of stopped actors that may still block a thread of a host.
-    abandoned: BTreeMap<(HostNumber, ActorNumber), String>,
+    abandoned: SortedMap<(HostNumber, ActorNumber), String>,
     /// False once the end of the run stops the actors, which has its own time limit.
     may_abandon: bool,
     moves: moves::Moves,
@@ -75,13 +75,13 @@ pub(crate) struct Overseer {
     /// True once a told call of any node has failed.
     has_lost_tells: bool,
     /// The hosts with told calls that would be lost with them.
-    backlogs: BTreeSet<HostNumber>,
+    backlogs: SortedSet<HostNumber>,
     /// The actors whose stop was just requested, by id.
-    to_stop: BTreeMap<String, ActorNumber>,
+    to_stop: SortedMap<String, ActorNumber>,
     /// Number of such groups that have not been stopped completely.
     pending_stops: usize,
     /// The parts of arguments that the fleet does not have.
-    long_arguments: BTreeMap<ActorNumber, LongParts>,
+    long_arguments: SortedMap<ActorNumber, LongParts>,
     pauses: pauses::Pauses,
     /// True once the run ends its hosts.
     is_closed: bool,
@@ -107,21 +107,21 @@ impl Overseer {
             rejection: None,
             scheduler,
             requests: Vec::new(),
-            hosts: BTreeMap::new(),
-            lives: BTreeMap::new(),
-            numbers: BTreeMap::new(),
-            unexplained: BTreeMap::new(),
+            hosts: SortedMap::new(),
+            lives: SortedMap::new(),
+            numbers: SortedMap::new(),
+            unexplained: SortedMap::new(),
             waiting: Waiting::default(),
-            abandoned: BTreeMap::new(),
+            abandoned: SortedMap::new(),
             may_abandon: true,
             moves: moves::Moves::default(),
             losses: LossNotifier::default(),
             tells: Ledger::default(),
             has_lost_tells: false,
-            backlogs: BTreeSet::new(),
-            to_stop: BTreeMap::new(),
+            backlogs: SortedSet::new(),
+            to_stop: SortedMap::new(),
             pending_stops: 0,
-            long_arguments: BTreeMap::new(),
+            long_arguments: SortedMap::new(),
             pauses: pauses::Pauses::default(),
             is_closed: false,
             told: Vec::new(),

@@ -3,11 +3,11 @@
 //! Actors are pinned to threads other than the first one, which serves the connections. So a constructor or handler
 //! that blocks delays the actors of its thread, but not the heartbeats of the host.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use libproc::prelude::*;
 use libproc::{Local, SpawnError};
+use small_code::SortedMap;
 
 use crate::context;
 use crate::fleet::{ActorNumber, Parent};
@@ -28,8 +28,8 @@ pub(crate) struct Worker {
     thread: usize,
     kinds: Arc<Kinds>,
     host: Local<Host>,
-    actors: BTreeMap<Upid, ActorNumber>,
-    addresses: BTreeMap<ActorNumber, Upid>,
+    actors: SortedMap<Upid, ActorNumber>,
+    addresses: SortedMap<ActorNumber, Upid>,
     /// `None`: other code runs on this thread too, so its child processes may not belong to actors.
     pub(crate) os_thread: Option<OsThread>,
     /// True if the host has given up this thread.
@@ -48,8 +48,8 @@ impl Worker {
             thread,
             kinds: Arc::new(kinds),
             host,
-            actors: BTreeMap::new(),
-            addresses: BTreeMap::new(),
+            actors: SortedMap::new(),
+            addresses: SortedMap::new(),
             os_thread: None,
             is_retired: false,
         };

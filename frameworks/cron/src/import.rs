@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use crate::ids::NAME_MAX;
 use crate::schedule::Schedule;

@@ -1,7 +1,7 @@
 //! Metrics of cron jobs on `/metrics`.
 
 use libproc::metrics::Families;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use crate::job::{Job, Outcome};
 use crate::timetable::Timetable;

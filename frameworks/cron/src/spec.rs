@@ -5,7 +5,7 @@ use std::time::Duration;
 use sdk::retry::Retries;
 use sdk::{BadTaskSpec, Command, TaskSpec};
 use serde::{Deserialize, Serialize};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{Resources, Uri};
 
 use crate::ids::{NAME_MAX, is_name};

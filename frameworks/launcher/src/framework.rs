@@ -36,6 +36,7 @@ use jobs::job::{AgentAddress, Job, Run, RunState};
 use jobs::queue::{Limits, Queue};
 use sdk::{Calls, Framework, Kept, NeededUploads, NotPublished, Subscribed, TaskUpdate};
 use services::launchers::WaitingTask;
+use small_code::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use types::{AgentId, Filters, Offer, OfferId, Reason, TaskId, TaskRequest};
 
@@ -102,9 +103,9 @@ pub(crate) struct Launcher {
     terms: Option<Terms>,
     queue: Queue<OfProgram>,
     /// By the keys in their ids.
-    tasks: BTreeMap<String, Known>,
+    tasks: SortedMap<String, Known>,
     /// Keys of the named tasks in the queue, by their entities and names.
-    named: BTreeMap<(String, String), BTreeSet<String>>,
+    named: SortedMap<(String, String), BTreeSet<String>>,
     /// Ids of the [`unreported`] tasks.
     unreported: BTreeSet<String>,
     bytes: usize,
@@ -119,7 +120,7 @@ pub(crate) struct Launcher {
     not_kept: VecDeque<WaitingTask>,
     claims: Claims,
     /// The agents that are being drained. `None`: the master has not listed the agents yet.
-    draining: Option<BTreeSet<AgentId>>,
+    draining: Option<SortedSet<AgentId>>,
     /// True if a task has needed [`CLOSE_SURVEY`] since the last list of agents.
     needs_agents: bool,
     /// True while that interval applies.
@@ -282,7 +283,7 @@ impl Launcher {
 
     /// Carries out the answer to a report with these events. Nothing in it is trusted.
     pub(crate) fn obey(&mut self, events: &[Event], orders: Orders, calls: &mut Calls) {
-        let confirmed = BTreeSet::from_iter(orders.confirmed);
+        let confirmed = SortedSet::from_iter(orders.confirmed);
         for Event { id, started, status, exit } in events {
             if let Some(exit) = exit {
                 self.note_exit(id, exit);

@@ -1,7 +1,6 @@
 //! Brings the pieces of kept files from the masters to the hosts of a program. A host gets only the uploads that the
 //! program's tasks could fetch.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use bytes::Bytes;
 use durable::tasks::files::{PATH, Wanted};
 use futures_util::future::join_all;
 use sdk::MasterClient;
+use small_code::SortedMap;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use types::{Role, UploadDigest};
@@ -42,7 +42,7 @@ pub(crate) struct Readers {
 struct Courier<'a> {
     master: &'a MasterClient,
     role: &'a Role,
-    locations: BTreeMap<UploadDigest, Location>,
+    locations: SortedMap<UploadDigest, Location>,
 }
 
 /// Serves the present readers until their sender is dropped. `None`: the program has none.
@@ -56,7 +56,7 @@ pub(crate) async fn serve(
         let mut couriers = Vec::new();
         if let Some(present) = &present {
             for host in &present.hosts {
-                let courier = Courier { master: &master, role: &role, locations: BTreeMap::new() };
+                let courier = Courier { master: &master, role: &role, locations: SortedMap::new() };
                 couriers.push(courier.serve(*host, present));
             }
         }

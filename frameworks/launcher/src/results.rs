@@ -7,12 +7,13 @@ mod reading;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use durable::tasks::exchange::Report;
 use durable::tasks::{Exit, Verdict};
+use small_code::{SortedMap, SortedSet};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -29,7 +30,7 @@ const STORING_MAX: usize = 4;
 /// The results of one program that are being read, or that its hosts have not confirmed.
 pub(crate) struct Results {
     /// By the ids of their tasks. `None`: the result is incomplete. Dropping a receiver ends the reading.
-    exits: BTreeMap<String, watch::Receiver<Option<Exit>>>,
+    exits: SortedMap<String, watch::Receiver<Option<Exit>>>,
     storing: Arc<Semaphore>,
     /// Notified when the next report has news.
     news: Arc<Notify>,
@@ -37,7 +38,7 @@ pub(crate) struct Results {
 
 impl Results {
     pub(crate) fn new(news: Arc<Notify>) -> Results {
-        Results { exits: BTreeMap::new(), storing: Arc::new(Semaphore::new(STORING_MAX)), news }
+        Results { exits: SortedMap::new(), storing: Arc::new(Semaphore::new(STORING_MAX)), news }
     }
 
     /// Returns the ids of the tasks whose results are being read.
@@ -54,7 +55,7 @@ impl Results {
         cluster: &impl Cluster,
     ) {
         if !self.exits.is_empty() {
-            let begun = BTreeSet::from_iter(&report.begun);
+            let begun = SortedSet::from_iter(&report.begun);
             self.exits.retain(|id, _| begun.contains(id));
         }
         let mut ended = Vec::new();

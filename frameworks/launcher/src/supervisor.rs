@@ -1,6 +1,6 @@
 //! Starts a launcher for each program with `--tasks`, passes its reports and orders, and ends it with the program.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use sdk::{Remote, Starting};
 use services::launchers::FindIn;
 use services::path::PathId;
 use services::scheduler::ServiceScheduler;
+use small_code::SortedMap;
 use state::{MemoryStorage, State, Transaction};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -46,7 +47,7 @@ const GAP: Duration = Duration::from_millis(2);
 const GAP_BYTES: usize = 16 << 10;
 
 /// Returns the programs with `--tasks`.
-fn deployed(scheduler: &ServiceScheduler) -> BTreeMap<String, Terms> {
+fn deployed(scheduler: &ServiceScheduler) -> SortedMap<String, Terms> {
     let root = PathId::root();
     let programs = scheduler.services_in(&root).filter_map(|service| {
         let wanted = &service.wanted.as_ref().filter(|it| it.app.labels.contains_key(LABEL))?.app;
@@ -87,8 +88,8 @@ async fn clear(state: &State) -> Result<()> {
 
 /// Runs the launchers of the programs of a scheduler, until it ends. Their frameworks are like `info`.
 pub async fn supervise(scheduler: Remote<ServiceScheduler>, info: FrameworkInfo) {
-    let mut launchers: BTreeMap<String, (watch::Sender<Option<Terms>>, JoinHandle<()>)> =
-        BTreeMap::new();
+    let mut launchers: SortedMap<String, (watch::Sender<Option<Terms>>, JoinHandle<()>)> =
+        SortedMap::new();
     let state = scheduler.state().cloned().unwrap_or_else(|| State::new(MemoryStorage::default()));
     let role = info.roles.first().cloned().unwrap_or_default();
     let (mut rules, mut rules_due) = (None, Instant::now());

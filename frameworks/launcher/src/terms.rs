@@ -2,7 +2,7 @@
 
 mod options;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use jobs::spec::{Command, Spec};
 use sdk::TaskSpec;
 use sdk::retry::Retries;
 use services::app::{App, Variable};
+use small_code::SortedMap;
 use types::{Resources, Role, Uri};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -31,7 +32,7 @@ pub(crate) struct Terms {
     /// The nodes of its hosts.
     pub(crate) hosts: Vec<SocketAddr>,
     /// The definitions of these hosts by their versions. Workers are made from them.
-    pub(crate) builds: BTreeMap<String, Arc<App>>,
+    pub(crate) builds: SortedMap<String, Arc<App>>,
     /// Maximum time limit of a task in its role. `None`: unlimited.
     pub(crate) max_timeout: Option<Duration>,
     pub(crate) role: Role,
@@ -53,7 +54,7 @@ impl Terms {
             secrets: secrets.filter(|name| program_of_secret(name).is_none()).collect(),
             program: settings.name,
             hosts: Vec::new(),
-            builds: BTreeMap::new(),
+            builds: SortedMap::new(),
             max_timeout: None,
             role: Role::any(),
             // The scheduler has checked that the deployer may start urgent hosts.

@@ -3,9 +3,9 @@
 //! idle. Pure.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, ExecutorId, ExecutorInfo, Offer, Source, TaskId, TaskInfo, TaskState};
 use types::{CommandInfo, FrameworkCapability, FrameworkInfo, Reason, TaskStatus};
 
@@ -17,13 +17,13 @@ type ExecutorKey = (AgentId, ExecutorId);
 #[derive(Debug, Default)]
 pub(crate) struct Executors {
     /// Executors that this scheduler has started. `None`: ending, or started by an earlier scheduler and different.
-    started: BTreeMap<ExecutorKey, Option<ExecutorInfo>>,
+    started: SortedMap<ExecutorKey, Option<ExecutorInfo>>,
     /// Tasks for executors of an earlier scheduler, until it is known whether these are the same.
-    uncertain: BTreeMap<TaskId, (ExecutorKey, ExecutorInfo)>,
+    uncertain: SortedMap<TaskId, (ExecutorKey, ExecutorInfo)>,
     /// Executors of the tasks that this scheduler has launched or reconciled, until these end.
-    tasks: BTreeMap<TaskId, ExecutorKey>,
+    tasks: SortedMap<TaskId, ExecutorKey>,
     /// Running executors of which the framework has requested another version on the same agent.
-    replaced: RefCell<BTreeSet<ExecutorKey>>,
+    replaced: RefCell<SortedSet<ExecutorKey>>,
 }
 
 impl Executors {
@@ -63,7 +63,7 @@ impl Executors {
     }
 
     /// Returns the replaced executors of which this scheduler knows no task.
-    pub(crate) fn unused(&self) -> BTreeSet<ExecutorKey> {
+    pub(crate) fn unused(&self) -> SortedSet<ExecutorKey> {
         let mut unused = self.replaced.borrow().clone();
         for key in self.tasks.values() {
             unused.remove(key);
@@ -157,6 +157,8 @@ fn is_version_of(running: &ExecutorId, id: &ExecutorId) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use types::Resources;
 
     use super::*;

@@ -1,6 +1,8 @@
 //! Topological order, for jobs or apps that are submitted together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use small_code::SortedMap;
 
 /// Orders items so that each comes after those it depends on. `after` has the dependencies of each item, by index.
 /// Independent items keep their order.
@@ -9,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A cycle, as indices.
 pub fn in_order(after: &[BTreeSet<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let mut waits: Vec<usize> = after.iter().map(BTreeSet::len).collect();
-    let mut dependents: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    let mut dependents: SortedMap<usize, Vec<usize>> = SortedMap::new();
     for (place, before) in after.iter().enumerate() {
         for other in before {
             dependents.entry(*other).or_default().push(place);

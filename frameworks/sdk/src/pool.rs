@@ -1,8 +1,8 @@
 //! Offers that a framework keeps for some time. Pure.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use small_code::SortedMap;
 use types::{Offer, OfferId};
 
 /// Offers that a framework keeps for some time, to choose among more of them or to collect enough
@@ -10,13 +10,13 @@ use types::{Offer, OfferId};
 #[derive(Debug, Clone)]
 pub struct OfferPool {
     hold: Duration,
-    offers: BTreeMap<OfferId, (u64, Offer)>,
+    offers: SortedMap<OfferId, (u64, Offer)>,
 }
 
 impl OfferPool {
     /// Creates a pool. `hold` is the maximum time that an offer is kept.
     pub fn new(hold: Duration) -> OfferPool {
-        OfferPool { hold, offers: BTreeMap::new() }
+        OfferPool { hold, offers: SortedMap::new() }
     }
 
     /// Adds offers. `now_ms` is [`Calls::steady_ms`](crate::Calls::steady_ms).

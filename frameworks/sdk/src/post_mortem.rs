@@ -1,10 +1,10 @@
 //! Reads the end of a failed task's standard error.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::agent::Agenting;
 use libproc::prelude::*;
+use small_code::SortedMap;
 use types::{AgentId, FrameworkId, Offer, Reason, Source, TaskState, TaskStatus};
 
 use crate::framework::Framework;
@@ -181,7 +181,7 @@ fn wants_explaining(state: TaskState) -> bool {
 
 /// Addresses of agents, from their offers.
 #[derive(Debug, Default)]
-pub(crate) struct Agents(BTreeMap<AgentId, SocketAddr>);
+pub(crate) struct Agents(SortedMap<AgentId, SocketAddr>);
 
 impl Agents {
     pub(crate) fn offered(&mut self, offers: &[Offer]) {

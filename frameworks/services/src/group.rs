@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedSet};
 
 use crate::app::{App, Flaw, Flaws, GROUP, checked, read_app, read_member};
 use crate::deployment::Group;
@@ -103,7 +103,7 @@ fn group(
         }
     }
     if let Some(groups) = list("groups") {
-        let mut said = BTreeSet::new();
+        let mut said = SortedSet::new();
         for (place, inner) in groups.into_iter().enumerate() {
             let at = format!("/groups({place})");
             let id = inner.get("id").and_then(Value::as_str).unwrap_or_default();

@@ -1,13 +1,13 @@
 //! Passes searches for waiting tasks to the launchers of deployed programs, which run beside the scheduler. The master
 //! cannot answer them: equal tasks share one request.
 
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Weak;
 
 use libproc::prelude::*;
 use sdk::server::{ApiServer, CodedError};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use types::{FrameworkId, ResourceQuantities, TaskId};
 
 use crate::protocol::FindWaiting;
@@ -61,7 +61,7 @@ pub type FindIn =
     dyn Fn(String) -> Pin<Box<dyn Future<Output = Vec<WaitingTask>> + Send>> + Send + Sync;
 
 /// The launchers by the names of their programs.
-pub(crate) type Launchers = BTreeMap<String, Weak<FindIn>>;
+pub(crate) type Launchers = SortedMap<String, Weak<FindIn>>;
 
 impl ServiceScheduler {
     /// Registers the launcher of a program, for as long as `find` exists.

@@ -1,7 +1,7 @@
 //! Metrics of services on `/metrics`.
 
 use libproc::metrics::Families;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use crate::path::PathId;
 use crate::scheduler::{Service, ServiceScheduler};

@@ -1,11 +1,11 @@
 //! Judges by repeated views whether the apps of a change work. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::work::Wait;
+use small_code::{Collect as _, SortedMap};
 use types::Reason;
-use types::small_code::Collect;
 
 use crate::path::PathId;
 use crate::version::Version;
@@ -70,11 +70,11 @@ pub fn mark_away(view: &mut AppView, agents: &BTreeSet<String>) -> bool {
 #[derive(Debug, Default)]
 pub struct Observer {
     /// Failed instances of each app, and the time of the first failure.
-    failed: BTreeMap<PathId, (BTreeSet<String>, Duration)>,
+    failed: SortedMap<PathId, (BTreeSet<String>, Duration)>,
     /// Apps that have worked since their last failure.
     recovered: BTreeSet<PathId>,
     /// Instances of each app, and the time since which they have been the same.
-    steady: BTreeMap<PathId, (BTreeSet<String>, Duration)>,
+    steady: SortedMap<PathId, (BTreeSet<String>, Duration)>,
     /// Time at which the deployment was complete.
     complete: Option<Duration>,
 }

@@ -163,6 +163,7 @@ impl From<PathId> for String {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn path(text: &str) -> PathId {

@@ -13,7 +13,7 @@ use sdk::Calls;
 use sdk::server::{Answers, ApiServer, Asked, FrameworkHandle, Page, Refusal, Served};
 use sdk::server::{CodedAnswer, Transport};
 use serde_json::Value;
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use crate::journal::Event;
 use crate::path::PathId;

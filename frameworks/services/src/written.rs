@@ -1,26 +1,30 @@
 //! Finds the volumes of an app that have data, and the kind of user who has written them. Pure.
 
-use std::collections::BTreeMap;
-
 use api::claims::NamedVolume;
+use small_code::{SortIndirect as _, SortedMap};
 use types::VolumeWriter;
-use types::small_code::{Collect, SortIndirect};
 
 use crate::app::App;
 use crate::project::{PROJECT, SERVICE};
 
 /// The named volumes with data that the tasks of a role can mount, by their names.
 #[derive(Debug, Clone, Default)]
-pub struct Written(BTreeMap<String, NamedVolume>);
+pub struct Written(SortedMap<String, NamedVolume>);
 
 impl Written {
     /// Selects the volumes with data. Of several with one name, that of the nearest role counts.
     pub fn new<'a>(volumes: impl IntoIterator<Item = &'a NamedVolume>) -> Written {
         let mut volumes = Vec::from_iter(volumes);
         volumes.sort_indirect_by_key(|it| it.role.as_str().len());
-        let mut nearest = volumes.into_iter().map(|it| (it.name(), it)).collect_map();
+        let mut nearest =
+            volumes.into_iter().map(|it| (it.name(), it)).collect::<SortedMap<_, _>>();
         nearest.retain(|_, it| it.has_data());
-        Written(nearest.into_iter().map(|(name, it)| (name.to_owned(), it.clone())).collect_map())
+        Written(
+            nearest
+                .into_iter()
+                .map(|(name, it)| (name.to_owned(), it.clone()))
+                .collect::<SortedMap<_, _>>(),
+        )
     }
 
     /// Returns the volume with a name.

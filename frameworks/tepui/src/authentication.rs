@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use api::authentication::{Authentication, Credentials, MAX_CREDENTIALS_BYTES, Realm};
 use clap::Args;
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use crate::security::warn_if_readable;
 
@@ -165,6 +165,7 @@ fn read(file: &str) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeSet;
 
     use clap::Parser;

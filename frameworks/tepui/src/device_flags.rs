@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use devices::{Access, Declaration, DeviceName, Number, Registry, offer};
 use serde::Deserialize;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{Resource, ResourceName, Resources, Scalar};
 
 use crate::flags;

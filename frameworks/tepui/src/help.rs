@@ -5,7 +5,7 @@ use std::io;
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
 use rustix::termios::tcgetwinsize;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 /// Maximum size of a summary, in lines and columns: one screen.
 const LINES: usize = 40;

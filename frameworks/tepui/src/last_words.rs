@@ -1,10 +1,10 @@
 //! Reads the last line that failed tasks have written, as an exit code alone explains little.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::master::TaskSummary;
 use sdk::FailedTask;
+use small_code::SortedMap;
 use tokio::task::JoinSet;
 use types::{FrameworkId, TaskId, TaskState};
 
@@ -19,7 +19,7 @@ const TAIL: u32 = 4 << 10;
 
 /// The last lines of standard error, by task.
 #[derive(Debug, Default)]
-pub(crate) struct LastWords(BTreeMap<(FrameworkId, TaskId), String>);
+pub(crate) struct LastWords(SortedMap<(FrameworkId, TaskId), String>);
 
 impl LastWords {
     /// Asks the agents of tasks that have failed with an exit code.

@@ -13,7 +13,7 @@ use libproc::Security;
 use libproc::security::HttpAccess;
 use sdk::SecurityFiles;
 use sdk::security::{SECRET_FILE, TLS_CA, TLS_CERT, TLS_KEY};
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 /// File name of the authority's private key, beside its certificate.
 pub(crate) const AUTHORITY_KEY: &str = "ca-key.pem";
@@ -110,7 +110,7 @@ impl SecurityFlags {
     pub(crate) fn authority_keys(&self) -> impl Iterator<Item = PathBuf> {
         let certificates = self.tls_ca.iter().chain(&self.tls_cert);
         let keys = certificates.map(|file| file.with_file_name(AUTHORITY_KEY));
-        keys.collect_set().into_iter()
+        keys.collect::<SortedSet<_>>().into_iter()
     }
 
     pub(crate) fn files(&self) -> SecurityFiles {

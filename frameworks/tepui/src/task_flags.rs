@@ -9,7 +9,7 @@ use clap::builder::NonEmptyStringValueParser;
 use sdk::placement::Constraint;
 use sdk::{EveryOption, PublishedPort, TaskOptions, TaskSpec, Volume};
 use services::app::{DataVolume, DiskChoice};
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{Priority, Resource, ResourceName, Resources, Scalar, VolumeMount};
 
 use crate::published::Published;

@@ -1,27 +1,26 @@
 //! The memory that tasks use, as their agents measure it.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use api::master::TaskSummary;
 use client::Operator;
 use serde_json::Value;
+use small_code::{SortedMap, SortedSet};
 use tokio::task::JoinSet;
-use types::small_code::Collect;
 
 /// Maximum time for all agents together.
 const ANSWERS: Duration = Duration::from_secs(5);
 
 /// Used memory in bytes, by the ids of the framework and the executor. Commands have the id of their task as executor.
 #[derive(Debug, Default)]
-pub(crate) struct TaskUsage(BTreeMap<(String, String), u64>);
+pub(crate) struct TaskUsage(SortedMap<(String, String), u64>);
 
 impl TaskUsage {
     /// Asks the agents of running tasks. Agents that do not answer in time are left out.
     pub(crate) async fn of(operator: Operator, tasks: &[TaskSummary]) -> TaskUsage {
         let open = tasks.iter().filter(|one| !one.task.state.is_terminal());
-        let agents = open.map(|one| one.task.agent_id.to_string()).collect_set();
+        let agents = open.map(|one| one.task.agent_id.to_string()).collect::<SortedSet<_>>();
         let (operator, mut readers) = (Rc::new(operator), JoinSet::new());
         for agent in agents {
             let operator = Rc::clone(&operator);

@@ -3,11 +3,14 @@
 //! [`Durable`] is the result of replaying all records. [`AfterWrite`] holds back effects, such as
 //! replies, until the records before them are durable.
 
+use std::collections::VecDeque;
+
+use small_code::SortedMap;
+
 use crate::{
     Ballot, Base, Config, Configs, Damage, Damaged, Entry, Incarnation, Life, Position, Record,
     Snapshot, Span, Status, WriteNumber,
 };
-use std::collections::{BTreeMap, VecDeque};
 
 /// State of a replica, as restored from its storage.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -22,7 +25,7 @@ pub struct Durable {
     pub(crate) configs: Configs,
     pub(crate) snapshot: Option<Snapshot>,
     /// Accepted entries after `commit`.
-    pub(crate) entries: BTreeMap<Position, Entry>,
+    pub(crate) entries: SortedMap<Position, Entry>,
     pub(crate) damage: Damaged,
     /// True if the storage has lost promises.
     pub(crate) forgot: bool,
@@ -40,7 +43,7 @@ impl Default for Durable {
             commit: Position::ZERO,
             configs: Configs::default(),
             snapshot: None,
-            entries: BTreeMap::new(),
+            entries: SortedMap::new(),
             damage: Damaged::default(),
             forgot: false,
         }

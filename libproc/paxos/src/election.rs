@@ -8,13 +8,16 @@
 //! Phase 1 has no timeout, because it takes as long as the disks do. It ends with a quorum or with
 //! a higher ballot. An acceptor counts its own timeout from the moment its promise is durable.
 
+use std::collections::BTreeSet;
+
+use small_code::{SortedMap, SortedSet};
+
 use crate::{
     Action, Ballot, Entry, Epoch, Member, Message, Millis, NodeId, Output, Position, Replica,
     Space,
     acceptor::Promise,
     replica::{Effect, Role},
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum distance from the last chosen position to an entry in a promise. Much larger than a
 /// window, and small enough to iterate over.
@@ -24,7 +27,7 @@ const SPREAD_MAX: u64 = 65_536;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct PreVote {
     pub(crate) ballot: Ballot,
-    granted: BTreeSet<Member>,
+    granted: SortedSet<Member>,
     pub(crate) until: Millis,
 }
 
@@ -36,7 +39,7 @@ pub(crate) struct Campaign {
     epoch: Epoch,
     /// First position for which promises are requested.
     from: Position,
-    promises: BTreeMap<Member, Promise>,
+    promises: SortedMap<Member, Promise>,
     /// True if this replica has lost a chosen entry. It then waits for all members, one of which
     /// may have the entry.
     waits_for_all: bool,
@@ -139,7 +142,7 @@ impl Replica {
         }
         let ballot = self.next_ballot();
         let until = self.now.plus(self.setup.options.election_ms);
-        self.role = Role::PreVoting(PreVote { ballot, granted: BTreeSet::new(), until });
+        self.role = Role::PreVoting(PreVote { ballot, granted: SortedSet::new(), until });
         for node in self.others() {
             self.send(node, Message::PreVote { ballot, commit: self.commit });
         }
@@ -210,7 +213,7 @@ impl Replica {
             ballot,
             epoch,
             from,
-            promises: BTreeMap::new(),
+            promises: SortedMap::new(),
             waits_for_all: from <= self.commit,
             resend_at: self.now.plus(options.resend_ms),
         });

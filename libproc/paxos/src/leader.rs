@@ -16,6 +16,10 @@
 //!   it would have rejected the heartbeat. What it forgets later only concerns later leaders. No
 //!   lease is granted, so nothing is claimed about the time after the heartbeat.
 
+use std::collections::VecDeque;
+
+use small_code::SortedMap;
+
 use crate::{
     Action, Ballot, Config, Failure, Life, Member, Message, Millis, NodeId, Output, Position,
     Replica,
@@ -25,7 +29,6 @@ use crate::{
     reads::Waiting,
     replica::Role,
 };
-use std::collections::{BTreeMap, VecDeque};
 
 /// State of a leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -42,8 +45,8 @@ pub(crate) struct Leader {
     pub(crate) flights: VecDeque<Flight>,
     pub(crate) bytes: usize,
     pub(crate) queue: VecDeque<Request>,
-    pub(crate) followers: BTreeMap<Member, Follower>,
-    pub(crate) learners: BTreeMap<NodeId, Learner>,
+    pub(crate) followers: SortedMap<Member, Follower>,
+    pub(crate) learners: SortedMap<NodeId, Learner>,
     pub(crate) round: u64,
     rounds: VecDeque<(u64, Millis)>,
     beat_at: Millis,
@@ -121,8 +124,8 @@ impl Replica {
             flights: VecDeque::new(),
             bytes: 0,
             queue: VecDeque::new(),
-            followers: BTreeMap::new(),
-            learners: BTreeMap::new(),
+            followers: SortedMap::new(),
+            learners: SortedMap::new(),
             round: 0,
             rounds: VecDeque::new(),
             beat_at: self.now.plus(self.setup.options.heartbeat_ms),

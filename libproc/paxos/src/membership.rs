@@ -43,7 +43,7 @@
 
 use crate::{Epoch, Life, NodeId, Position, options::MEMBERS_MAX};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use small_code::SortedMap;
 
 /// A replica in one of its lives. Votes belong to members.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -303,7 +303,7 @@ impl From<Config> for Parts {
 
 /// The configurations of all kept positions, by the first position to which each applies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Configs(BTreeMap<Position, Config>);
+pub struct Configs(SortedMap<Position, Config>);
 
 impl Configs {
     /// Adds a configuration that applies to `position` and later ones.

@@ -1,8 +1,9 @@
 //! Ranges of entries after the last learned position: requested, or received before the preceding
 //! ones.
 
+use small_code::SortedMap;
+
 use crate::{Entry, Millis, NodeId, Position, RequestId, Span};
-use std::collections::BTreeMap;
 
 /// A pending request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -21,7 +22,7 @@ enum Range {
 
 /// Requested and received ranges by their first positions. They do not overlap.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Ranges(BTreeMap<Position, Range>);
+pub(crate) struct Ranges(SortedMap<Position, Range>);
 
 impl Ranges {
     /// Returns the number of ranges.

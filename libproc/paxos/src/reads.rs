@@ -6,16 +6,17 @@
 //! before the request, because its electing quorum would intersect this one. Neither clocks nor
 //! disks are involved; `leader` explains why this is safe. All pending reads share one heartbeat.
 
+use small_code::SortedMap;
+
 use crate::{
     Failure, Member, Message, Millis, NodeId, Output, Position, Replica, RequestId, Ticket,
     options::READS_MAX, replica::Role,
 };
-use std::collections::BTreeMap;
 
 /// Pending requests to the leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Reads {
-    asked: BTreeMap<RequestId, (Ticket, Millis)>,
+    asked: SortedMap<RequestId, (Ticket, Millis)>,
 }
 
 impl Reads {

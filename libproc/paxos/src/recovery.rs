@@ -11,16 +11,19 @@
 //! it becomes a member. Either an operator adds it, or the leader does, if a previous life of it
 //! was a member.
 
+use std::collections::BTreeSet;
+
+use small_code::SortedMap;
+
 use crate::{
     Config, Failure, Life, Member, Message, Millis, NodeId, Output, Position, Record, RejectReason,
     Replica, Report, RequestId, Space, Status, replica::Role,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Status reports from other replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Recovery {
-    reports: BTreeMap<NodeId, (Life, Report)>,
+    reports: SortedMap<NodeId, (Life, Report)>,
     ask_at: Millis,
     stuck: bool,
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join};
+use small_code::SortIndirect as _;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::{Client, SimpleQueryMessage};
@@ -210,7 +211,7 @@ impl<'a> Search<'a> {
         if self.database.url.is_balanced {
             all.sort_by_cached_key(|_| getrandom::u32().unwrap_or_default());
         }
-        all.sort_by_key(|entry| Some(entry) != first.as_ref());
+        all.sort_indirect_by_key(|entry| Some(entry) != first.as_ref());
         all
     }
 

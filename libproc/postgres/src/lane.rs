@@ -1,10 +1,11 @@
 //! A lane: one connection and its queue of requests. It sends all waiting requests of a kind as one statement.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use small_code::SortedMap;
 use state::{Change, StorageError};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -51,7 +52,7 @@ pub(crate) struct Shared {
     /// Changes when a lane finds that the server hangs. The other lanes then reconnect too.
     hangs: watch::Sender<()>,
     /// The error of the last statement with each purpose, if it has failed.
-    failures: Mutex<BTreeMap<Purpose, (Instant, PostgresError)>>,
+    failures: Mutex<SortedMap<Purpose, (Instant, PostgresError)>>,
     /// [`Executed::overrides_setting`] of the last commit.
     overrides_setting: AtomicBool,
     blocked: Mutex<BTreeSet<String>>,

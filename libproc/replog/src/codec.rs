@@ -11,7 +11,7 @@
 //! - All configurations are kept in one record, without those that apply only to truncated
 //!   positions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use paxos::{
@@ -19,6 +19,7 @@ use paxos::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 
 use crate::store::{self, Key, Lost, Recovered, StoreError, StoreReader};
 
@@ -39,7 +40,7 @@ const SPANS_MAX: usize = 1024;
 pub(crate) struct RecordCodec {
     promised: Ballot,
     commit: Position,
-    configs: BTreeMap<Position, Config>,
+    configs: SortedMap<Position, Config>,
     generation: u64,
     /// Last position known to be chosen when the current generation started.
     certain: Position,
@@ -153,7 +154,7 @@ impl RecordCodec {
             durable.apply(Record::Committed(commit));
         }
         codec.commit = durable.commit();
-        let mut unreadable = BTreeSet::new();
+        let mut unreadable = SortedSet::new();
         for slot in reader.slots_from(codec.commit.next().0) {
             let body = match reader.read(Key::Slot(slot)) {
                 Ok(body) => body.unwrap_or_default(),
@@ -218,7 +219,7 @@ fn damage_from_losses(
         return Ok(Vec::new());
     }
     let (begin, commit) = (durable.begin(), durable.commit());
-    let mut positions = BTreeSet::new();
+    let mut positions = SortedSet::new();
     let mut forgot = false;
     let mut beyond = false;
     for lost in lost {
@@ -246,7 +247,7 @@ fn damage_from_losses(
         }
     }
     // In addition, every chosen entry that is missing counts as damaged.
-    let there: BTreeSet<u64> = reader.slots_from(begin.0).into_iter().collect();
+    let there: SortedSet<u64> = reader.slots_from(begin.0).into_iter().collect();
     positions.extend((begin.0..=commit.0).filter(|slot| !there.contains(slot)).map(Position));
     positions.retain(|position| *position >= begin);
     let mut spans = spans(positions);
@@ -264,7 +265,7 @@ fn damage_from_losses(
 }
 
 /// Converts positions into spans, or into a single span if there are too many.
-fn spans(positions: BTreeSet<Position>) -> Vec<Span> {
+fn spans(positions: SortedSet<Position>) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for position in positions {
         match spans.last_mut() {

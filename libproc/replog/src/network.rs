@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use libproc::{Pid, Upid};
 use paxos::NodeId;
+use small_code::SortedMap;
 
 use crate::options::UNKNOWN_ADDRESS;
 use crate::protocol::Replication;
@@ -22,7 +23,7 @@ pub(crate) struct Network {
     /// Replicas whose address changes only with [`set`](Network::set).
     pinned: BTreeSet<NodeId>,
     book: BTreeMap<NodeId, SocketAddr>,
-    pids: BTreeMap<NodeId, Pid<Replication>>,
+    pids: SortedMap<NodeId, Pid<Replication>>,
 }
 
 impl Network {
@@ -37,7 +38,7 @@ impl Network {
             given: BTreeMap::new(),
             pinned: BTreeSet::new(),
             book: BTreeMap::new(),
-            pids: BTreeMap::new(),
+            pids: SortedMap::new(),
         };
         for (node, address) in noted.into_iter().chain(given.clone()) {
             network.note(node, address);

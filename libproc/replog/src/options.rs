@@ -1,12 +1,13 @@
 //! Options of a replica.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use paxos::{ClusterId, NodeId, Quorums};
+use small_code::SortedSet;
 
 use crate::error::LogError;
 use crate::store::{Disk, StoreOptions};
@@ -96,7 +97,7 @@ impl LogOptions {
             return wrong(format!("the list of replicas does not contain this replica ({node})"));
         }
         let known = self.replicas.values().filter(|at| **at != UNKNOWN_ADDRESS);
-        if known.clone().collect::<BTreeSet<_>>().len() != known.count() {
+        if known.clone().collect::<SortedSet<_>>().len() != known.count() {
             return wrong("two replicas have the same address".to_owned());
         }
         if self.replicas.len() > paxos::MEMBERS_MAX {

@@ -6,7 +6,7 @@
 //!
 //! The receiver decodes a copy of the body, with a [`SOME`] inserted at each of these places.
 
-use std::collections::BTreeSet;
+use small_code::SortedSet;
 
 use super::encoder::{Encoder, Shape};
 use super::values::{Decoder, Found};
@@ -44,7 +44,7 @@ impl Encoder<'_> {
         let mut copy = Encoder::new(&mut bytes);
         if round_trip(&self.bytes[start..], &mut copy) && !copy.somes.is_empty() {
             let mut field = fields(copy.bytes, 0);
-            let restored: BTreeSet<_> = copy.somes.iter().map(|index| field(*index)).collect();
+            let restored: SortedSet<_> = copy.somes.iter().map(|index| field(*index)).collect();
             let mut field = fields(self.bytes, start);
             self.somes.retain(|index| !restored.contains(&field(*index)));
         }

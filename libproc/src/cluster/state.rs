@@ -4,12 +4,13 @@
 //! A single lock protects all of it, so that notifications match the state. It is taken before the
 //! lock of a mailbox, never while one is held.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::{Mutex, MutexGuard};
+use small_code::SortedMap;
 use tokio::sync::watch;
 
 use crate::bind::NodeBuilder;
@@ -29,7 +30,7 @@ use crate::table::Handle;
 pub(crate) struct Cluster {
     refuses_spawns: AtomicBool,
     /// Creates processes of the kinds that other nodes may spawn here.
-    kinds: Mutex<BTreeMap<&'static str, Factory>>,
+    kinds: Mutex<SortedMap<&'static str, Factory>>,
     state: Mutex<ClusterState>,
     /// Incremented with each change of the members.
     changes: watch::Sender<u64>,
@@ -146,7 +147,7 @@ impl Node {
         self.extension()
     }
 
-    pub(crate) fn kinds(&self) -> &Mutex<BTreeMap<&'static str, Factory>> {
+    pub(crate) fn kinds(&self) -> &Mutex<SortedMap<&'static str, Factory>> {
         &self.cluster_state().kinds
     }
 }

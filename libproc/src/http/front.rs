@@ -1,9 +1,8 @@
 //! HTTP settings of a node: the process for paths without a process id, and the guard that checks
 //! every request.
 
-use std::collections::BTreeSet;
-
 use parking_lot::Mutex;
+use small_code::SortedSet;
 
 use super::{Bodies, Guard};
 use crate::node::{Daemon, Node};
@@ -15,7 +14,7 @@ pub(crate) struct HttpState {
     /// Id of the process that handles paths without a process id.
     process: Mutex<Option<Box<str>>>,
     /// Built-in pages that this process replaces.
-    left_pages: Mutex<BTreeSet<&'static str>>,
+    left_pages: Mutex<SortedSet<&'static str>>,
     guard: Mutex<Option<Guard>>,
     /// Other sites whose pages may read from this node, as `host:port`. `None`: all.
     friends: Mutex<Option<Vec<String>>>,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use small_code::SortIndirect as _;
+
 use super::name::{self, Labels};
 use super::reading::{Number, Reading, Readings};
 use super::registry::{Family, Kind};
@@ -106,7 +108,7 @@ fn peers(node: &Node, page: &mut Page<'_>) {
     page.add("peers", Kind::Gauge, None, "Other nodes, by connection state", phases.into());
     let asks = stats.iter().map(|peer| peer.asks as u64).sum();
     page.gauge("asks_outstanding", "Asks waiting for answers of other nodes", asks);
-    stats.sort_by_key(|peer| (std::cmp::Reverse(peer.outbox_bytes), peer.address));
+    stats.sort_indirect_by_key(|peer| (std::cmp::Reverse(peer.outbox_bytes), peer.address));
     let rest = stats.split_off(PEERS_SHOWN.min(stats.len()));
     let bytes = |stats: &[PeerStats]| stats.iter().map(|peer| peer.outbox_bytes as u64).sum();
     let one = |peer: &PeerStats| (peer.address.to_string(), peer.outbox_bytes as u64);

@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use small_code::SortIndirect as _;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -58,7 +59,7 @@ pub(crate) async fn gather(node: &Node, prefix: &str, deadline: Instant) -> Vec<
         }
     }
     for readings in &mut all {
-        readings.members.sort_by(|(one, _), (other, _)| one.cmp(other));
+        readings.members.sort_indirect_by(|(one, _), (other, _)| one.cmp(other));
     }
     all.retain(|readings| !readings.members.is_empty());
     all

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use small_code::SortIndirect as _;
+
 use super::Node;
 use crate::transport::Peer;
 
@@ -17,7 +19,7 @@ impl Node {
         let first = peers.iter().filter(|(name, peer)| **name == peer.address());
         let mut all: Vec<Arc<Peer>> = first.map(|(_, peer)| peer.clone()).collect();
         drop(peers);
-        all.sort_unstable_by_key(|peer| peer.address());
+        all.sort_indirect_by_key(|peer| peer.address());
         all
     }
 

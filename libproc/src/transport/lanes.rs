@@ -3,11 +3,13 @@
 //! Items that share a lane are sent one after the other. All others take turns, so a large one delays a small one by
 //! one piece.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
+use small_code::SortedMap;
+
 pub(super) struct Lanes<K, T> {
-    items: BTreeMap<u64, Item<K, T>>,
+    items: SortedMap<u64, Item<K, T>>,
     /// The numbers of the items in each lane, oldest first.
     lanes: HashMap<K, VecDeque<u64>>,
     /// The items that are the first in all their lanes, in the order of their turns.
@@ -24,7 +26,7 @@ struct Item<K, T> {
 
 impl<K, T> Default for Lanes<K, T> {
     fn default() -> Self {
-        Lanes { items: BTreeMap::new(), lanes: HashMap::new(), ready: VecDeque::new(), last: 0 }
+        Lanes { items: SortedMap::new(), lanes: HashMap::new(), ready: VecDeque::new(), last: 0 }
     }
 }
 

@@ -1,11 +1,11 @@
 //! Storage in memory.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
+use small_code::SortedMap;
 
 use crate::storage::first_name;
 use crate::{Change, Entry, Page, Storage, StorageError};
@@ -13,7 +13,7 @@ use crate::{Change, Entry, Page, Storage, StorageError};
 /// Keeps variables in memory. Clones share the same variables, like processes that share a disk.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryStorage {
-    entries: Arc<Mutex<BTreeMap<String, Entry>>>,
+    entries: Arc<Mutex<SortedMap<String, Entry>>>,
 }
 
 impl Storage for MemoryStorage {

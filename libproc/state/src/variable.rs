@@ -1,11 +1,11 @@
 //! Variables with optimistic concurrency: fetch, change the value, and store it unless another
 //! client stored the variable in the meantime.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use small_code::SortedMap;
 
 use crate::encoded::Encoded;
 use crate::entry::NAME_MAX;
@@ -266,9 +266,9 @@ impl State {
     pub async fn replace_with_entries(&self, entries: Vec<Entry>) -> Result<(), Error> {
         let values = entries.into_iter();
         let values = values.map(|entry| (entry.name, Encoded(entry.value)));
-        let values: BTreeMap<String, Encoded> = values.collect();
+        let values: SortedMap<String, Encoded> = values.collect();
         for _ in 0..REPLACES_MAX {
-            let mut before: BTreeMap<String, Version> = BTreeMap::new();
+            let mut before: SortedMap<String, Version> = SortedMap::new();
             for entry in self.entries_at_once().await? {
                 before.insert(entry.name, entry.version);
             }

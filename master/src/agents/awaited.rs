@@ -6,10 +6,10 @@
 //! short time only applies once half of the agents have returned, and restarts with each further
 //! return.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libproc::Upid;
+use small_code::SortedMap;
 use types::AgentId;
 
 use crate::Options;
@@ -29,13 +29,13 @@ pub(crate) struct AwaitedAgents {
     expected: usize,
     /// Addresses of the agents. A new agent at the same address shows that the previous one does not
     /// return.
-    at: BTreeMap<Upid, AgentId>,
+    at: SortedMap<Upid, AgentId>,
     last_return: Duration,
 }
 
 impl AwaitedAgents {
     pub(crate) fn new(agents: impl IntoIterator<Item = (Upid, AgentId)>) -> Self {
-        let at: BTreeMap<Upid, AgentId> = agents.into_iter().collect();
+        let at: SortedMap<Upid, AgentId> = agents.into_iter().collect();
         Self { expected: at.len(), at, last_return: Duration::ZERO }
     }
 

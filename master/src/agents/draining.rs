@@ -10,7 +10,7 @@ use std::time::Duration;
 use api::agent::Drain as DrainTasks;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 use types::{AgentId, FrameworkId};
 
 use crate::agents::transitions::Transition;
@@ -103,7 +103,7 @@ impl MasterProcess {
     pub(crate) fn vacating(&self, id: &AgentId) -> BTreeSet<FrameworkId> {
         let agent = self.cluster.agent(id);
         let tasks = agent.into_iter().flat_map(|agent| agent.tasks());
-        let owners = tasks.map(|of| &of.framework_id).collect_set();
+        let owners = tasks.map(|of| &of.framework_id).collect::<SortedSet<_>>();
         let vacates = |id: &&FrameworkId| {
             let framework = self.cluster.framework(id);
             framework.is_some_and(|framework| framework.info.vacates_agents())

@@ -1,7 +1,6 @@
 //! Inverse offers: requests to frameworks to leave agents before maintenance. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, FrameworkId, InverseOffer, OfferId, Unavailability};
 
 /// A framework on an agent.
@@ -28,13 +27,13 @@ pub(crate) struct InverseOfferAnswer {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leaving {
     /// Inverse offers without an answer.
-    open: BTreeMap<Party, (Question, InverseOffer)>,
+    open: SortedMap<Party, (Question, InverseOffer)>,
     /// The agents of these inverse offers, by framework and offer. An index, because thousands of
     /// answers can arrive when many machines have maintenance.
-    agents: BTreeMap<FrameworkId, BTreeMap<OfferId, AgentId>>,
-    answers: BTreeMap<AgentId, BTreeMap<FrameworkId, InverseOfferAnswer>>,
+    agents: SortedMap<FrameworkId, SortedMap<OfferId, AgentId>>,
+    answers: SortedMap<AgentId, SortedMap<FrameworkId, InverseOfferAnswer>>,
     /// When the next inverse offer may be sent, in milliseconds since the master started.
-    quiet: BTreeMap<Party, u64>,
+    quiet: SortedMap<Party, u64>,
 }
 
 impl Leaving {
@@ -59,8 +58,8 @@ impl Leaving {
     /// frameworks that need a new one. Forgets answers for agents that are not `scheduled`.
     pub(crate) fn survey(
         &mut self,
-        scheduled: &BTreeSet<AgentId>,
-        wanted: &BTreeMap<Party, Question>,
+        scheduled: &SortedSet<AgentId>,
+        wanted: &SortedMap<Party, Question>,
         now_ms: u64,
     ) -> (Vec<InverseOffer>, Vec<Party>) {
         let stands = |party: &Party, question: &Question| wanted.get(party) == Some(question);
@@ -129,6 +128,8 @@ impl Leaving {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
     use super::*;
 
     fn question(start_ns: i64, session: u64) -> Question {

@@ -1,6 +1,6 @@
 //! Maintenance of machines, and its effects on their agents and frameworks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use api::scheduler;
 use libproc::Upid;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 use types::{AgentId, AgentInfo, FrameworkId, InverseOffer, MachineId, OfferId, Unavailability};
 
 use crate::agents::leaving::{InverseOfferAnswer, Party, Question};
@@ -143,8 +143,8 @@ impl MasterProcess {
 
     /// Sends missing inverse offers, and rescinds those that no longer apply.
     fn survey(&mut self, ctx: &mut Context<Self>) {
-        let mut scheduled = BTreeSet::new();
-        let mut wanted: BTreeMap<Party, Question> = BTreeMap::new();
+        let mut scheduled = SortedSet::new();
+        let mut wanted: SortedMap<Party, Question> = SortedMap::new();
         for agent in self.cluster.agents() {
             let Some(unavailability) = self.unavailability(agent) else {
                 continue;
@@ -164,7 +164,7 @@ impl MasterProcess {
         let leaving = Arc::make_mut(&mut self.leaving);
         let (void, ask) = leaving.survey(&scheduled, &wanted, now_ms);
         self.take_back_inverse(void, ctx);
-        let mut offers: BTreeMap<FrameworkId, Vec<InverseOffer>> = BTreeMap::new();
+        let mut offers: SortedMap<FrameworkId, Vec<InverseOffer>> = SortedMap::new();
         for party in ask {
             let Some(agent) = self.cluster.agent(&party.0) else {
                 continue;

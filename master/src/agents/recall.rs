@@ -4,12 +4,13 @@
 //! so that a returning cluster is not slowed down. A reconciliation of a task whose agent has not returned is
 //! answered when it does, or when it is marked unreachable.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use api::agent::GetEnded;
 use api::master::ReconcileTask;
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, FrameworkId, TaskId};
 
 use crate::process::MasterProcess;
@@ -29,7 +30,7 @@ pub(crate) struct Recall {
     /// Queries to send. The first one waits for its answer.
     queries: VecDeque<Query>,
     /// Waiting reconciliations, by agent. `None`: the framework did not name the agent.
-    questions: BTreeMap<Option<AgentId>, BTreeSet<(FrameworkId, TaskId)>>,
+    questions: SortedMap<Option<AgentId>, SortedSet<(FrameworkId, TaskId)>>,
     /// Number of waiting reconciliations.
     count: usize,
 }

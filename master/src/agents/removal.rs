@@ -1,6 +1,5 @@
 //! Removal of offers and agents, and the messages about it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use allocator::Command;
@@ -8,7 +7,7 @@ use api::agent::Ping;
 use api::scheduler;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{
     AgentId, Filters, FrameworkId, Offer, OfferId, OperationState, Reason, Role, TaskState,
 };
@@ -51,10 +50,9 @@ impl MasterProcess {
 
     /// Takes back all offers of a disconnected framework.
     pub(crate) fn recover_framework_offers(&mut self, id: &FrameworkId) {
-        let ids = self
-            .cluster
-            .framework(id)
-            .map_or_else(BTreeSet::new, |framework| framework.offers().cloned().collect_set());
+        let ids = self.cluster.framework(id).map_or_else(SortedSet::new, |framework| {
+            framework.offers().cloned().collect::<SortedSet<_>>()
+        });
         for offer in self.cluster.take_offers(&ids) {
             self.allocator_client.recover(offer.into());
         }
@@ -74,7 +72,7 @@ impl MasterProcess {
             let offer = self.cluster.offer(offer);
             offer.is_some_and(|offer| roles.contains(&offer.role))
         };
-        let ids = framework.offers().filter(of_role).cloned().collect_set();
+        let ids = framework.offers().filter(of_role).cloned().collect::<SortedSet<_>>();
         self.rescind(&ids, ctx);
     }
 
@@ -83,12 +81,12 @@ impl MasterProcess {
         let ids = self
             .cluster
             .agent(id)
-            .map_or_else(BTreeSet::new, |agent| agent.offers().cloned().collect_set());
+            .map_or_else(SortedSet::new, |agent| agent.offers().cloned().collect::<SortedSet<_>>());
         self.rescind(&ids, ctx);
     }
 
     /// Rescinds offers.
-    pub(crate) fn rescind(&mut self, ids: &BTreeSet<OfferId>, ctx: &Context<Self>) {
+    pub(crate) fn rescind(&mut self, ids: &SortedSet<OfferId>, ctx: &Context<Self>) {
         self.rescind_for(ids, None, ctx);
     }
 
@@ -101,12 +99,12 @@ impl MasterProcess {
     }
 
     /// Adds the other offers for tasks that start together, which are of no use alone.
-    fn with_gangs(&self, ids: &BTreeSet<OfferId>) -> BTreeSet<OfferId> {
+    fn with_gangs(&self, ids: &SortedSet<OfferId>) -> SortedSet<OfferId> {
         let request_of = |id: &OfferId| {
             let offer = self.cluster.offer(id)?;
             Some((&offer.framework_id, &offer.request.as_ref()?.request))
         };
-        let requests = ids.iter().filter_map(request_of).collect_set();
+        let requests = ids.iter().filter_map(request_of).collect::<SortedSet<_>>();
         let gangs = requests.into_iter().filter(|(id, request)| self.is_gang(id, request));
         let mut all = ids.clone();
         for gang in gangs {
@@ -121,7 +119,7 @@ impl MasterProcess {
     /// had declined them.
     pub(crate) fn rescind_for(
         &mut self,
-        ids: &BTreeSet<OfferId>,
+        ids: &SortedSet<OfferId>,
         filters: Option<Filters>,
         ctx: &Context<Self>,
     ) {

@@ -3,11 +3,11 @@
 //! They get no answer, because `Refused` would end their tasks. While they repeat their registration, the master also
 //! does not give them up, so that schedulers do not replace their tasks.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libproc::Upid;
 use libproc::env::Instant;
+use small_code::SortedMap;
 use types::AgentInfo;
 
 /// Time after its last registration in which an agent counts as running. It repeats them at least once a minute.
@@ -15,7 +15,7 @@ const RUNS_FOR: Duration = Duration::from_secs(150);
 
 /// The refused agents, each with its host name and the time of its last registration.
 #[derive(Debug, Default)]
-pub(crate) struct TooOldAgents(BTreeMap<Upid, (String, Instant)>);
+pub(crate) struct TooOldAgents(SortedMap<Upid, (String, Instant)>);
 
 impl TooOldAgents {
     /// Records a registration. Returns whether it is refused.

@@ -1,12 +1,11 @@
 //! Machines that join and leave the cluster, in its history.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::audit::{Action, Entry, Identity};
 use libproc::prelude::Context;
+use small_code::{SortIndirect as _, SortedMap};
 use types::AgentId;
-use types::small_code::SortIndirect;
 
 use super::PROGRAM;
 use crate::process::MasterProcess;
@@ -53,7 +52,7 @@ impl MachineEvent {
 pub(crate) struct MachineEvents {
     count: usize,
     /// Events that are added to the history when the period ends.
-    late: BTreeMap<MachineEvent, Vec<Action>>,
+    late: SortedMap<MachineEvent, Vec<Action>>,
 }
 
 impl MachineEvents {

@@ -1,9 +1,7 @@
 //! Decides whether a role gets what it claims. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::claims::{NamedVolume, Refusal, VolumeSource, VolumeState, Wanted, WantedVolume, find};
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Operation, Resource, ResourceQuantities, Role, Scalar};
 use types::{VolumeFiles, VolumeLabel, VolumeMount, VolumeWriter, check_volume_name};
 
@@ -43,7 +41,7 @@ pub(super) struct Admitted {
     pub(super) changed: Vec<usize>,
     /// Volumes without data on removed machines, whose names new ones take.
     pub(super) replaced: Vec<NamedVolume>,
-    pub(super) operations: BTreeMap<AgentId, Vec<Operation>>,
+    pub(super) operations: SortedMap<AgentId, Vec<Operation>>,
 }
 
 /// Returns the changes that grant a whole claim. `creator`: name of the client. `new_id` returns the id for a new
@@ -57,7 +55,7 @@ pub(super) fn admit(
     check_volumes(wanted)?;
     let role = wanted.role.for_volumes();
     // Also by former names, so that a refusal can name the new one.
-    let mut by_name: BTreeMap<&str, Vec<&NamedVolume>> = BTreeMap::new();
+    let mut by_name: SortedMap<&str, Vec<&NamedVolume>> = SortedMap::new();
     for volume in &facts.volumes {
         by_name.entry(volume.name()).or_default().push(volume);
         for name in &volume.label.former_names {
@@ -108,7 +106,7 @@ pub(super) fn admit(
     });
     let placed: Vec<Placed<'_>> = placed.collect();
     let places = placement::place(&role, &placed, &wanted.mounters, &facts.machines)?;
-    let mut created: BTreeMap<&AgentId, Vec<Resource>> = BTreeMap::new();
+    let mut created: SortedMap<&AgentId, Vec<Resource>> = SortedMap::new();
     for (index, place) in places {
         let (one, machine) = (&wanted.volumes[index], &facts.machines[place.machine]);
         let (id, size) = (new_id(&one.name), size_of(one));
@@ -137,7 +135,7 @@ fn check_ports(wanted: &Wanted, taken: &[PortClaim]) -> Result<(), Refusal> {
     let Some(framework_id) = &wanted.framework_id else {
         return Err(Refusal::Denied("only a framework can claim ports".to_owned()));
     };
-    let ports = wanted.ports.iter().collect_set();
+    let ports = wanted.ports.iter().collect::<SortedSet<_>>();
     let mut taken = taken.iter().filter(|it| ports.contains(&it.port));
     match taken.find(|it| it.excludes(framework_id, &wanted.role)) {
         Some(taken) => Err(Refusal::Port { port: taken.port, user: taken.user }),
@@ -147,7 +145,7 @@ fn check_ports(wanted: &Wanted, taken: &[PortClaim]) -> Result<(), Refusal> {
 
 /// Checks the parts of a claim that do not depend on the cluster.
 fn check_volumes(wanted: &Wanted) -> Result<(), Refusal> {
-    let (mut names, mut adopted) = (BTreeSet::new(), BTreeSet::new());
+    let (mut names, mut adopted) = (SortedSet::new(), SortedSet::new());
     for one in &wanted.volumes {
         check_volume_name(&one.name)?;
         let texts = one.paths.iter().chain(&one.origin).chain(&wanted.project).chain(&wanted.user);

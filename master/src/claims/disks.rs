@@ -3,10 +3,8 @@
 //! The higher revision of a label is the valid one, wherever it is, so a rename reaches a machine that was away, and a
 //! disk corrects a restored registry. The higher number of starts is kept, so an older copy of a disk is noticed.
 
-use std::collections::BTreeMap;
-
 use api::claims::VolumeState;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, AgentInfo, Holding, Resource, Scalar, VolumeFiles};
 
 use crate::registry::{VolumeChanges, VolumeId, VolumeRecord, VolumeRecords};
@@ -35,7 +33,7 @@ impl OnDisk {
 #[derive(Debug, Default)]
 pub(super) struct Compared {
     pub(super) changes: VolumeChanges,
-    pub(super) disks: BTreeMap<VolumeId, OnDisk>,
+    pub(super) disks: SortedMap<VolumeId, OnDisk>,
     /// Records whose label the agent has to get.
     pub(super) unlabelled: Vec<VolumeRecord>,
     /// Records of volumes that no task has used, and whose creation has not reached the agent.
@@ -56,7 +54,10 @@ pub(super) fn compare(
     holdings: &[Holding],
     is_removed: impl Fn(&AgentId) -> bool,
 ) -> Compared {
-    let reported = holdings.iter().filter_map(|it| Some((id_of(it.volume()?)?, it))).collect_map();
+    let reported = holdings
+        .iter()
+        .filter_map(|it| Some((id_of(it.volume()?)?, it)))
+        .collect::<SortedMap<_, _>>();
     let mut compared = Compared::default();
     for resource in &agent.resources {
         let Some(id) = id_of(resource) else { continue };
@@ -68,9 +69,7 @@ pub(super) fn compare(
         let starts = 0;
         let missing =
             OnDisk { state: VolumeState::Missing, starts, used_bytes: None, exists: false };
-        if let std::collections::btree_map::Entry::Vacant(entry) =
-            compared.disks.entry(record.volume_id())
-        {
+        if let small_code::map::Entry::Vacant(entry) = compared.disks.entry(record.volume_id()) {
             entry.insert(missing);
             compared.uncreated.extend((record.label.starts == 0).then(|| record.clone()));
         }
@@ -93,7 +92,7 @@ pub(super) fn superseded(
             && on_disk(new).is_some_and(|it| it.state == VolumeState::Ready)
             && new.label.starts >= starts_min
     };
-    let names = records.on(agent_id).map(|it| (&it.role, &it.label.name)).collect_set();
+    let names = records.on(agent_id).map(|it| (&it.role, &it.label.name)).collect::<SortedSet<_>>();
     let mut found = Vec::new();
     for (role, name) in names {
         let all = records.named(role, name);

@@ -10,15 +10,13 @@ mod placement;
 mod reports;
 mod space;
 
-use std::collections::BTreeMap;
-
 use api::authority::{Requester, owner_of};
 use api::claims::{NamedVolume, Refusal, VolumeSource, VolumeState, Wanted, find};
 use api::master::{AgentState, Claim};
 use libproc::prelude::*;
 use mesos_api::convert::TaskMount;
 use rand::Rng as _;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Resource, Role, TaskId, VolumeMount};
 
 use crate::audit::{Action, Change};
@@ -287,13 +285,15 @@ impl MasterProcess {
 
     /// Adds the tasks that mount or consume the volumes.
     fn add_tasks(&self, volumes: &mut [NamedVolume]) {
-        let agents = volumes.iter().map(|volume| &volume.agent_id).collect_set();
-        let mut users: BTreeMap<(AgentId, VolumeId), Vec<TaskId>> = BTreeMap::new();
+        let agents = volumes.iter().map(|volume| &volume.agent_id).collect::<SortedSet<_>>();
+        let mut users: SortedMap<(AgentId, VolumeId), Vec<TaskId>> = SortedMap::new();
         for agent in agents.into_iter().filter_map(|id| self.cluster.agent(id)) {
             for task in self.cluster.live_tasks_on(agent) {
                 let mounts = TaskMount::of_task(&task.opaque).unwrap_or_default().into_iter();
                 let mounted = mounts.filter_map(|it| it.role.zip(it.mount.id));
-                let used = mounted.chain(task.resources.iter().filter_map(id_of)).collect_set();
+                let used = mounted
+                    .chain(task.resources.iter().filter_map(id_of))
+                    .collect::<SortedSet<_>>();
                 for id in used {
                     users.entry((agent.id.clone(), id)).or_default().push(task.task_id.clone());
                 }

@@ -2,10 +2,8 @@
 //!
 //! Services with a common volume run on one machine, and so do all that are connected through them.
 
-use std::collections::BTreeMap;
-
 use api::claims::{Mounter, NamedVolume, Refusal};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap};
 use types::{Ability, AgentId, AgentInfo, AgentProperties, Attributes, Constraint, ResourceName};
 use types::{Holding, ResourceQuantities, Resources, Role, Scalar, Siblings};
 
@@ -70,14 +68,14 @@ struct Room<'a> {
     /// Number of groups of this claim.
     groups: usize,
     /// Number of mounters of this claim, by their service.
-    instances: BTreeMap<String, usize>,
+    instances: SortedMap<String, usize>,
 }
 
 struct Placer<'a> {
     volumes: &'a [Placed<'a>],
     rooms: Vec<Room<'a>>,
     /// Places of the instances so far, by service and constraint.
-    siblings: BTreeMap<(&'a str, String), Siblings>,
+    siblings: SortedMap<(&'a str, String), Siblings>,
 }
 
 /// Returns the place of each new volume, by its index. `role`: that of the volumes.
@@ -86,13 +84,13 @@ pub(super) fn place(
     volumes: &[Placed<'_>],
     mounters: &[Mounter],
     machines: &[Machine<'_>],
-) -> Result<BTreeMap<usize, Place>, Refusal> {
+) -> Result<SortedMap<usize, Place>, Refusal> {
     let rooms = machines.iter().map(|machine| Room::new(machine, role)).collect();
-    let mut placer = Placer { volumes, rooms, siblings: BTreeMap::new() };
+    let mut placer = Placer { volumes, rooms, siblings: SortedMap::new() };
     let mut groups = groups(volumes, mounters)?;
     // Existing volumes first: the others have a choice.
     groups.sort_indirect_by_key(|group| placer.existing(group).next().is_none());
-    let mut places = BTreeMap::new();
+    let mut places = SortedMap::new();
     for group in &groups {
         let machine = match placer.existing(group).next() {
             Some(first) => placer.home_of(group, first)?,
@@ -107,7 +105,7 @@ pub(super) fn place(
 
 /// Joins the volumes that a service mounts together.
 fn groups<'a>(volumes: &[Placed<'_>], mounters: &'a [Mounter]) -> Result<Vec<Group<'a>>, Refusal> {
-    let indices = volumes.iter().map(Placed::name).zip(0..).collect_map();
+    let indices = volumes.iter().map(Placed::name).zip(0..).collect::<SortedMap<_, _>>();
     let mut parents: Vec<usize> = (0..volumes.len()).collect();
     let root = |parents: &mut [usize], mut index: usize| {
         while parents[index] != index {
@@ -128,7 +126,7 @@ fn groups<'a>(volumes: &[Placed<'_>], mounters: &'a [Mounter]) -> Result<Vec<Gro
         }
         firsts.extend(first.map(|first| (first, mounter)));
     }
-    let mut groups: BTreeMap<usize, Group<'a>> = BTreeMap::new();
+    let mut groups: SortedMap<usize, Group<'a>> = SortedMap::new();
     for index in 0..volumes.len() {
         groups.entry(root(&mut parents, index)).or_default().volumes.push(index);
     }
@@ -148,7 +146,7 @@ impl<'a> Room<'a> {
             free: (&available.allocatable_to(role)).into(),
             disk: space::free(&available, role),
             groups: 0,
-            instances: BTreeMap::new(),
+            instances: SortedMap::new(),
         }
     }
 

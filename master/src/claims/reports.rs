@@ -1,6 +1,5 @@
 //! Keeps the records of named volumes and the disks of agents in agreement, and tells schedulers about changes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::access::{Object, Permission};
@@ -10,7 +9,7 @@ use api::claims::{NamedVolume, VolumeList};
 use api::master::GetVolumes;
 use libproc::Answer;
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{Ability, AgentId, Operation, Role, Scalar};
 
 use super::disks::{self, OnDisk};
@@ -28,13 +27,13 @@ const REVIEW: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct VolumeReports {
     /// Volumes of the agents that have reported them since they connected.
-    pub(super) disks: BTreeMap<AgentId, BTreeMap<VolumeId, OnDisk>>,
+    pub(super) disks: SortedMap<AgentId, SortedMap<VolumeId, OnDisk>>,
     /// Presence of the agents with volumes at the last review.
-    presence: BTreeMap<AgentId, Presence>,
+    presence: SortedMap<AgentId, Presence>,
     /// Number of changes of the list.
     changes: u64,
     /// Clients that wait for a change, by the number of their request.
-    watchers: BTreeMap<u64, (Requester, Answer<VolumeList>)>,
+    watchers: SortedMap<u64, (Requester, Answer<VolumeList>)>,
     requests: u64,
     /// True while reviews are scheduled.
     is_reviewing: bool,
@@ -76,7 +75,7 @@ impl MasterProcess {
     /// Returns the volumes that a client may see or mount, without their tasks.
     pub(crate) fn volumes_seen_by(&self, viewer: &Requester) -> Vec<NamedVolume> {
         let own = if viewer.sees_all() { Vec::new() } else { viewer.rights().roles() };
-        let mut decided: BTreeMap<&Role, bool> = BTreeMap::new();
+        let mut decided: SortedMap<&Role, bool> = SortedMap::new();
         let records = self.volume_records().iter().filter(|record| {
             *decided.entry(&record.role).or_insert_with(|| {
                 viewer.sees(Permission::ViewRoles, &Object::of(&record.role))
@@ -155,7 +154,7 @@ impl MasterProcess {
         let is_removed = |other: &AgentId| self.presence_of(other) == Presence::Removed;
         let mut compared =
             disks::compare(self.volume_records(), (id, &agent.info), &agent.holdings, is_removed);
-        let states = |disks: &BTreeMap<VolumeId, OnDisk>| -> Vec<_> {
+        let states = |disks: &SortedMap<VolumeId, OnDisk>| -> Vec<_> {
             disks.values().map(|disk| disk.state).collect()
         };
         let before = self.volumes.disks.remove(id).unwrap_or_default();
@@ -229,7 +228,7 @@ impl MasterProcess {
     /// Handles agents that have come or gone without a report.
     fn review_volumes(&mut self, ctx: &mut Context<Self>) {
         let agents = self.volume_records().agents();
-        let presence: BTreeMap<_, _> =
+        let presence: SortedMap<_, _> =
             agents.map(|id| (id.clone(), self.presence_of(id))).collect();
         let is_here = |id: &AgentId| presence.get(id) == Some(&Presence::Connected);
         self.volumes.disks.retain(|id, _| is_here(id));
@@ -247,7 +246,7 @@ impl MasterProcess {
         let records = self.volume_records();
         let moved = presence.keys().filter(is_changed).flat_map(|id| records.on(id));
         let copies = moved.flat_map(|record| records.copies(&record.volume_id()));
-        let with_copies = copies.map(|it| it.agent_id.clone()).collect_set();
+        let with_copies = copies.map(|it| it.agent_id.clone()).collect::<SortedSet<_>>();
         if !with_copies.is_empty() {
             self.volumes_changed(ctx);
         }

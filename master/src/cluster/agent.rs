@@ -1,12 +1,13 @@
 //! A registered agent: its resources, tasks and offers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::agent::{Agenting, TaskOf};
 use api::master::{AgentProblem, AgentState};
 use imbl::OrdSet;
 use libproc::Pid;
+use small_code::SortedSet;
 use types::{AgentId, AgentInfo, ExecutorId, FrameworkId, Holding, OfferId};
 use types::{Resources, Role};
 
@@ -47,7 +48,7 @@ pub(crate) struct Agent {
     pub(super) tasks: OrdSet<TaskOf>,
     /// Number of its tasks that have not ended.
     pub(super) live_tasks: u32,
-    pub(super) executors: BTreeSet<(FrameworkId, ExecutorId)>,
+    pub(super) executors: SortedSet<(FrameworkId, ExecutorId)>,
     pub(super) offers: OrdSet<OfferId>,
     pub(super) used: Resources,
     pub(super) offered: Resources,
@@ -84,7 +85,7 @@ impl Agent {
             holdings: Arc::default(),
             tasks: OrdSet::new(),
             live_tasks: 0,
-            executors: BTreeSet::new(),
+            executors: SortedSet::new(),
             offers: OrdSet::new(),
             used: Resources::new(),
             offered: Resources::new(),

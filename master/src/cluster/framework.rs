@@ -1,6 +1,6 @@
 //! A framework: its registration, tasks and executors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use api::work::SERVER_LABEL;
 use imbl::OrdSet;
 use libproc::Pid;
 use mesos_api::scheduler::OfferConstraints;
+use small_code::SortedSet;
 use types::TaskStatus;
-use types::small_code::Collect;
 use types::{AgentId, ExecutorId, ExecutorInfo, ExecutorKind, FrameworkCapability, FrameworkId};
 use types::{FrameworkInfo, KillPolicy, OfferId, Resources, Role, Task, TaskId};
 use types::{TaskRequest, TaskState};
@@ -280,10 +280,10 @@ impl Framework {
     }
 
     /// Returns the agents with tasks or executors of the framework.
-    pub(crate) fn agents(&self) -> BTreeSet<AgentId> {
+    pub(crate) fn agents(&self) -> SortedSet<AgentId> {
         let tasks = self.tasks().map(|entry| &entry.task.agent_id);
         let executors = self.executors().map(|(agent, _)| agent);
-        tasks.chain(executors).cloned().collect_set()
+        tasks.chain(executors).cloned().collect::<SortedSet<_>>()
     }
 
     /// Returns its open offers.

@@ -1,7 +1,6 @@
 //! Open offers.
 
-use std::collections::BTreeSet;
-
+use small_code::SortedSet;
 use types::{Offer, OfferId, Resources};
 
 use super::ClusterState;
@@ -65,7 +64,7 @@ impl ClusterState {
     }
 
     /// Removes several offers.
-    pub(crate) fn take_offers(&mut self, ids: &BTreeSet<OfferId>) -> Vec<Offer> {
+    pub(crate) fn take_offers(&mut self, ids: &SortedSet<OfferId>) -> Vec<Offer> {
         ids.iter().filter_map(|id| self.take_offer(id)).collect()
     }
 

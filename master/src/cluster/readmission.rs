@@ -1,10 +1,11 @@
 //! Reregistration of an agent: merges its report into the state of the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::agent::TaskOf;
 use api::master::FrameworkState;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, ExecutorId, ExecutorInfo, ExecutorKind, FrameworkId, FrameworkInfo};
 use types::{KillPolicy, MAX_STATUSES, Reason, Role, Source, Task, TaskId, TaskState, TaskStatus};
 
@@ -63,7 +64,7 @@ pub(crate) struct Readmission {
 struct Intake {
     at_ms: u64,
     /// Tasks that were merged. `None`: no known task can be missing.
-    reported: Option<BTreeSet<TaskOf>>,
+    reported: Option<SortedSet<TaskOf>>,
     /// Resources of these tasks. `None`: they have to be summed up from the state afterwards.
     charges: Option<Vec<Charge>>,
     /// Tasks that were not known to be on the agent.
@@ -171,7 +172,7 @@ impl ClusterState {
         let is_new = self.agents[id].tasks.is_empty();
         let mut intake = Intake {
             at_ms,
-            reported: (!is_new).then(BTreeSet::new),
+            reported: (!is_new).then(SortedSet::new),
             charges: is_new.then(Vec::new),
             added: Vec::with_capacity(report.tasks.len()),
             result,
@@ -211,7 +212,7 @@ impl ClusterState {
     /// Adds tasks to the history that ended before the master started, as their agent remembers
     /// them.
     pub(crate) fn recall(&mut self, id: &AgentId, ended: Vec<Task>) {
-        let mut by_framework: BTreeMap<FrameworkId, Vec<TaskEntry>> = BTreeMap::new();
+        let mut by_framework: SortedMap<FrameworkId, Vec<TaskEntry>> = SortedMap::new();
         for task in ended {
             if task.agent_id == *id && task.state.is_terminal() {
                 let entries = by_framework.entry(task.framework_id.clone()).or_default();
@@ -236,7 +237,7 @@ impl ClusterState {
         let runs =
             report.tasks.chunk_by(|one, next| one.task.framework_id == next.task.framework_id);
         let of_tasks = runs.map(|run| &run[0].task.framework_id);
-        let needed: BTreeSet<&FrameworkId> = of_executors.chain(of_tasks).collect();
+        let needed: SortedSet<&FrameworkId> = of_executors.chain(of_tasks).collect();
         for id in needed {
             if self.is_completed(id) {
                 result.shut_down.insert(id.clone());
@@ -261,7 +262,7 @@ impl ClusterState {
         executors: Vec<ExecutorInfo>,
         tasks: &[Arc<TaskEntry>],
     ) {
-        let mut roles: BTreeMap<(&FrameworkId, &ExecutorId), &Role> = BTreeMap::new();
+        let mut roles: SortedMap<(&FrameworkId, &ExecutorId), &Role> = SortedMap::new();
         for TaskEntry { task, .. } in tasks.iter().map(Arc::as_ref) {
             if let Some(executor) = &task.executor_id {
                 roles.insert((&task.framework_id, executor), &task.role);
@@ -291,7 +292,7 @@ impl ClusterState {
     fn miss_tasks(
         &mut self,
         id: &AgentId,
-        reported: &BTreeSet<TaskOf>,
+        reported: &SortedSet<TaskOf>,
         at_ms: u64,
         result: &mut Readmission,
     ) {

@@ -1,13 +1,12 @@
 //! The state of the cluster as a client with limited permissions sees it.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::access::{Object, Permission};
 use api::agent::TaskOf;
 use api::authority::Requester;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, ExecutorId, FrameworkId, OfferId, Task};
 
 use super::ended_tasks::EndedTasks;
@@ -128,7 +127,8 @@ impl ClusterState {
         let mut known = agent.clone();
         known.live_tasks = tasks.iter().filter(is_live).count() as u32;
         known.tasks = tasks.into_iter().cloned().collect();
-        known.executors = agent.executors.iter().filter(executor).cloned().collect_set();
+        known.executors =
+            agent.executors.iter().filter(executor).cloned().collect::<SortedSet<_>>();
         known.offers = agent.offers.iter().filter(offer).cloned().collect();
         Some(known)
     }
@@ -190,7 +190,7 @@ impl Framework {
     pub(crate) fn tasks_seen_by(&self, viewer: &Requester) -> impl Fn(&Task) -> bool {
         let sees_all = viewer.sees_all();
         // Most tasks have the same role and user, and checking the rules takes long.
-        let checked: RefCell<BTreeMap<_, bool>> = RefCell::default();
+        let checked: RefCell<SortedMap<_, bool>> = RefCell::default();
         move |task: &Task| {
             if sees_all {
                 return true;

@@ -1,10 +1,10 @@
 //! Services with published ports: their numbers, and which of them has which port. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::services::{PortOfMachines, PortUser, Protocol, Scope, Service, ServiceInfo, ServicePort};
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 use types::{FrameworkId, Role};
 
 /// Maximum number of services: each has an address whose last two bytes are its number.
@@ -29,7 +29,7 @@ pub(crate) struct ServiceRecord {
     pub(crate) service: Service,
     /// Published ports that a daemon or another service had when the framework last described the service.
     #[serde(default)]
-    pub(crate) refused: BTreeSet<PortOfMachines>,
+    pub(crate) refused: SortedSet<PortOfMachines>,
     #[serde(default)]
     pub(crate) scope: Scope,
     /// Ports that the service no longer publishes, and until when its role keeps them, in milliseconds since 1970.
@@ -78,13 +78,13 @@ pub(crate) struct ServiceChanges {
 /// All services with published ports, by number.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Services {
-    records: BTreeMap<u16, ServiceRecord>,
+    records: SortedMap<u16, ServiceRecord>,
     /// Number that was assigned last. Numbers of removed services are used again as late as possible.
     last: u16,
     /// TCP ports of the cluster's daemons.
-    daemons: BTreeMap<u16, PortUser>,
+    daemons: SortedMap<u16, PortUser>,
     /// Ports that frameworks have claimed and do not publish yet, and until when, in milliseconds since 1970.
-    claimed: BTreeMap<PortOfMachines, (FrameworkId, Role, u64)>,
+    claimed: SortedMap<PortOfMachines, (FrameworkId, Role, u64)>,
     /// Time of the last [`advance`](Services::advance), in milliseconds since 1970.
     now_ms: u64,
 }
@@ -93,7 +93,7 @@ impl Services {
     /// Creates the services from stored records.
     pub(crate) fn restored(records: impl IntoIterator<Item = ServiceRecord>) -> Services {
         let records = records.into_iter();
-        let records = records.map(|it| (it.service.number, it)).collect_map();
+        let records = records.map(|it| (it.service.number, it)).collect::<SortedMap<_, _>>();
         let last = records.keys().next_back().copied().unwrap_or_default();
         Services { records, last, ..Services::default() }
     }
@@ -122,9 +122,9 @@ impl Services {
     }
 
     /// Returns the frameworks that have services or keep ports.
-    pub(crate) fn frameworks(&self) -> BTreeSet<&FrameworkId> {
+    pub(crate) fn frameworks(&self) -> SortedSet<&FrameworkId> {
         let records = self.records.values();
-        records.map(|it| &it.service.framework_id).collect_set()
+        records.map(|it| &it.service.framework_id).collect::<SortedSet<_>>()
     }
 
     /// Returns the service that has a published port.
@@ -191,7 +191,7 @@ impl Services {
 
     /// Keeps ports for a framework until it publishes them. No [claim](PortClaim::excludes) may exclude it from them.
     pub(crate) fn claim(&mut self, (id, role): (&FrameworkId, &Role), ports: &[PortOfMachines]) {
-        let held = self.iter().flat_map(ServiceRecord::ports).collect_set();
+        let held = self.iter().flat_map(ServiceRecord::ports).collect::<SortedSet<_>>();
         for port in ports.iter().filter(|port| !held.contains(port)) {
             self.claimed.insert(*port, (id.clone(), role.clone(), self.now_ms + CLAIM_MS));
         }
@@ -208,7 +208,7 @@ impl Services {
     pub(crate) fn advance(
         &mut self,
         now_ms: u64,
-        daemons: BTreeMap<u16, PortUser>,
+        daemons: SortedMap<u16, PortUser>,
     ) -> ServiceChanges {
         let is_over = |it: &ServiceRecord| it.kept.iter().any(|(_, until)| *until <= now_ms);
         let has_changed = daemons != self.daemons || self.records.values().any(is_over);
@@ -229,7 +229,7 @@ impl Services {
         complete: bool,
     ) -> Result<ServiceChanges, ServicesError> {
         let mut next = self.clone();
-        let listed = services.iter().map(|it| it.id.as_str()).collect_set();
+        let listed = services.iter().map(|it| it.id.as_str()).collect::<SortedSet<_>>();
         let is_dropped = |it: &&Service| {
             complete && it.framework_id == *framework_id && !listed.contains(it.info.id.as_str())
         };
@@ -262,7 +262,7 @@ impl Services {
         for record in next.records.values_mut() {
             record.kept.retain(|(_, until_ms)| *until_ms > now_ms);
         }
-        let held = next.iter().flat_map(ServiceRecord::ports).collect_set();
+        let held = next.iter().flat_map(ServiceRecord::ports).collect::<SortedSet<_>>();
         next.claimed.retain(|port, _| !held.contains(port));
         next.records.retain(|_, record| {
             record.kept.retain(|(port, _)| !held.contains(port));
@@ -294,21 +294,22 @@ impl Services {
         };
         let existing = former.as_ref().filter(|it| !it.service.info.is_empty());
         let is_private = existing.is_none_or(|it| it.scope.is_private);
-        let had = former.iter().flat_map(ServiceRecord::ports).collect_set();
+        let had = former.iter().flat_map(ServiceRecord::ports).collect::<SortedSet<_>>();
         let published = info.ports.iter().filter_map(ServicePort::on_machines);
-        let wanted = published.collect_set();
+        let wanted = published.collect::<SortedSet<_>>();
         let given_up = had.difference(&wanted);
         let mut kept: Vec<_> = given_up.map(|port| (*port, self.now_ms + KEEP_MS)).collect();
         kept.extend(former.into_iter().flat_map(|it| it.kept));
         kept.truncate(PORTS_MAX);
         let mut record = ServiceRecord {
-            refused: BTreeSet::new(),
+            refused: SortedSet::new(),
             scope: Scope::new(role.clone(), is_private),
             kept,
             service: Service { number, framework_id: id.clone(), info },
         };
         let new = wanted.difference(&had).copied();
-        record.refused = new.filter(|port| self.obstacle(*port, &record).is_some()).collect_set();
+        record.refused =
+            new.filter(|port| self.obstacle(*port, &record).is_some()).collect::<SortedSet<_>>();
         self.records.insert(number, record);
         Ok(())
     }
@@ -396,6 +397,9 @@ impl ServiceChanges {
 
 #[cfg(test)]
 mod tests {
+
+    use std::collections::BTreeMap;
+
     use api::services::ListenOn;
     use proptest::prelude::*;
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use api::services::SERVICE;
 use imbl::OrdMap;
+use small_code::SortedMap;
 use types::{AgentId, ExecutorId, REQUEST_LABEL, Resource, Resources, Role, Task, TaskId};
 use types::{TaskState, Value};
 
@@ -34,7 +35,7 @@ struct Summary {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Sums {
     /// Number of tasks on registered agents, by state.
-    pub(crate) states: BTreeMap<TaskState, u64>,
+    pub(crate) states: SortedMap<TaskState, u64>,
     /// Used amounts by role, such as CPUs.
     amounts: BTreeMap<Role, Resources>,
     /// Other used resources, such as ports and volumes, with the number of their users: tasks on different agents can
@@ -243,11 +244,11 @@ impl Sums {
     }
 
     /// Returns the used resources by role.
-    pub(crate) fn used(&self) -> BTreeMap<&Role, Resources> {
+    pub(crate) fn used(&self) -> SortedMap<&Role, Resources> {
         let amounts = self.amounts.iter();
         let amounts = amounts.map(|(role, amounts)| (role, amounts.clone()));
-        let mut used: BTreeMap<&Role, Resources> = amounts.collect();
-        let mut named: BTreeMap<&Role, Vec<&Resource>> = BTreeMap::new();
+        let mut used: SortedMap<&Role, Resources> = amounts.collect();
+        let mut named: SortedMap<&Role, Vec<&Resource>> = SortedMap::new();
         for ((role, resource), users) in &self.named {
             // Volumes are listed for each of their users.
             let is_volume = matches!(resource.value, Value::Scalar(_));

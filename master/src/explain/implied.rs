@@ -1,12 +1,10 @@
 //! Explains a framework that sends no requests, by the tasks that the allocator assumes for it.
 
-use std::collections::BTreeMap;
-
 use allocator::{KeptRoom, Outlook};
 use api::authority::Requester;
 use api::explain::{ExplainQuery, Explanation};
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{FrameworkId, TaskRequest};
 
 use super::{Found, is_meant, request};
@@ -17,7 +15,7 @@ use crate::process::MasterProcess;
 const FRAMEWORKS_MAX: usize = 10;
 
 /// Assumed tasks of frameworks, their outlooks, and all kept room at that time.
-pub(super) type Assumed = BTreeMap<FrameworkId, (TaskRequest, Outlook, Vec<KeptRoom>)>;
+pub(super) type Assumed = SortedMap<FrameworkId, (TaskRequest, Outlook, Vec<KeptRoom>)>;
 
 impl MasterProcess {
     /// Calls `then` with the assumed tasks of the frameworks without requests that a query names.
@@ -50,7 +48,7 @@ impl MasterProcess {
                     let (tasks, outlook) = outlooks.into_iter().next()?;
                     Some((id, (tasks, outlook, kept.clone())))
                 });
-                let assumed = visible.collect_map();
+                let assumed = visible.collect::<SortedMap<_, _>>();
                 then(master, viewer, assumed, ctx);
             });
         }));

@@ -18,7 +18,7 @@ use api::explain::{ExplainQuery, Explanation};
 use api::master::{AgentState, Explain};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap};
 use types::{
     AgentId, FrameworkId, MAX_REQUESTS, ResourceName, ResourceQuantities, Resources, Role,
 };
@@ -67,7 +67,7 @@ impl MasterProcess {
                 let counts = (counters.offers_sent, counters.offers_declined, is_suppressed);
                 Some((framework.id.clone(), counts))
             });
-            let offers: OfferCounts = counters.collect_map();
+            let offers: OfferCounts = counters.collect::<SortedMap<_, _>>();
             let asked = query.clone();
             let answer = move |master: &mut Self, viewer, assumed, ctx: &mut Context<Self>| {
                 let explain = move |snapshot: ClientSnapshot| {

@@ -1,9 +1,8 @@
 //! Explains what does not wait for resources: tasks, and frameworks that have not said what they need.
 
-use std::collections::BTreeMap;
-
 use api::explain::{ExplainQuery, Explanation, Reason};
 use libproc::env::unix_ms;
+use small_code::SortedMap;
 use types::{FrameworkId, REQUEST_LABEL, Role, Task, TaskState, is_request_named};
 
 use super::words::{amounts, count, duration, joined, title, verb};
@@ -14,7 +13,7 @@ use crate::operators::snapshot::Snapshot;
 
 /// Number of offers that each framework has received and declined, and whether it has suppressed offers in all its
 /// roles.
-pub(super) type OfferCounts = BTreeMap<FrameworkId, (u64, u64, bool)>;
+pub(super) type OfferCounts = SortedMap<FrameworkId, (u64, u64, bool)>;
 
 impl Snapshot {
     /// Explains a task, the tasks of a request that is met, or a framework.
@@ -120,7 +119,7 @@ impl Snapshot {
     fn explain_tasks(&self, tasks: &[&Task]) -> Explanation {
         let live = tasks.iter().filter(|task| !task.state.is_terminal());
         let running = live.count() as u64;
-        let mut states: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut states: SortedMap<&str, u64> = SortedMap::new();
         for task in tasks {
             *states.entry(verb_of(task.state)).or_default() += 1;
         }
@@ -201,7 +200,7 @@ fn by_owner<'a>(
     frameworks: &[&'a Framework],
     is_selected: impl Fn(&Task) -> bool,
 ) -> Vec<Vec<&'a Task>> {
-    let mut groups: BTreeMap<(&Role, &str), Vec<&Task>> = BTreeMap::new();
+    let mut groups: SortedMap<(&Role, &str), Vec<&Task>> = SortedMap::new();
     for framework in frameworks {
         for task in all_tasks(framework).map(|entry| &entry.task).filter(|task| is_selected(task)) {
             groups.entry((&task.role, &framework.info.name)).or_default().push(task);

@@ -1,11 +1,9 @@
 //! Texts for the changes that the allocator has found to give a waiting task room. Pure.
 
-use std::collections::BTreeMap;
-
 use allocator::{Effect, Obstacle, Remedy as Change};
 use api::explain::{Explanation, Remedy};
 use api::programs::TASKS_LABEL;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Constraint, FrameworkId, Quota, Role, TaskId};
 
 use super::request::{Closed, Facts, NAMED, SeenTask, at_once};
@@ -22,7 +20,7 @@ type InTheWay = (AgentId, FrameworkId, TaskId);
 pub(super) fn seen_tasks(
     cluster: &ClusterState,
     changes: &[Change],
-) -> BTreeMap<(FrameworkId, TaskId), SeenTask> {
+) -> SortedMap<(FrameworkId, TaskId), SeenTask> {
     let tasks = changes.iter().flat_map(|change| match change {
         Change::Wait(tasks) | Change::StopServices(tasks, _) => &tasks[..],
         _ => &[],
@@ -36,7 +34,7 @@ pub(super) fn seen_tasks(
         let seen = SeenTask { title, program, role: task.role.clone() };
         Some(((framework.clone(), id.clone()), seen))
     });
-    seen.collect_map()
+    seen.collect::<SortedMap<_, _>>()
 }
 
 /// Returns the changes that would help, each on its own. `constraints`: those of the request, as users know them.
@@ -104,7 +102,7 @@ fn text(facts: &Facts, constraints: &[Constraint], change: &Change) -> Option<St
     let is_gang = facts.request.gang;
     let who = if is_gang { "the tasks have" } else { "a task has" };
     let hosts_of = |tasks: &[InTheWay]| {
-        let hosts = tasks.iter().map(|(agent, ..)| host_of(agent)).collect_set();
+        let hosts = tasks.iter().map(|(agent, ..)| host_of(agent)).collect::<SortedSet<_>>();
         let hosts: Vec<String> = hosts.into_iter().collect();
         let many = (hosts.len() > NAMED).then(|| count(hosts.len() as u64, "machine"));
         many.unwrap_or_else(|| joined(&hosts))

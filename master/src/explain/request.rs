@@ -1,10 +1,10 @@
 //! Explains why the tasks of a request wait: who is ahead, and which agents are excluded by what. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use allocator::{AgentCheck, KeptRoom, Obstacle, Outlook, top_of};
 use api::explain::{Closest, Explanation, Reason};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 use types::{Constraint, FrameworkId, Quota, ResourceQuantities, Role, Scalar};
 use types::{TaskId, TaskRequest};
 
@@ -30,7 +30,7 @@ pub(super) struct Facts {
     /// Names of the first requests ahead of it that the viewer may see.
     pub(super) ahead: Vec<String>,
     /// The tasks whose end would make room, as far as the viewer may see them.
-    pub(super) in_the_way: BTreeMap<(FrameworkId, TaskId), SeenTask>,
+    pub(super) in_the_way: SortedMap<(FrameworkId, TaskId), SeenTask>,
     /// Time after which unanswered offers are taken back, in milliseconds.
     pub(super) answer_ms: u64,
     /// First-level role of the request, if the tasks would exceed its limit.
@@ -127,8 +127,8 @@ impl Why {
 
 impl AgentFacts {
     /// Returns everything that keeps a task from the agent. Empty: it has room.
-    fn whys(&self, need: &ResourceQuantities) -> BTreeSet<Why> {
-        let mut whys = BTreeSet::new();
+    fn whys(&self, need: &ResourceQuantities) -> SortedSet<Why> {
+        let mut whys = SortedSet::new();
         whys.extend(self.closed.clone().map(Why::Closed));
         for obstacle in &self.check.obstacles {
             whys.insert(match obstacle {
@@ -188,7 +188,7 @@ pub(super) fn at_once(request: &TaskRequest) -> ResourceQuantities {
 impl Facts {
     /// Adds the room that is kept for replacements to its agents.
     pub(super) fn with_kept(mut self, kept: &[KeptRoom]) -> Self {
-        let mut by_agent: BTreeMap<_, Vec<KeptRoom>> = BTreeMap::new();
+        let mut by_agent: SortedMap<_, Vec<KeptRoom>> = SortedMap::new();
         for room in kept {
             by_agent.entry(room.agent.clone()).or_default().push(room.clone());
         }
@@ -231,8 +231,8 @@ pub(super) fn explain(facts: &Facts) -> Explanation {
     let request = &facts.request;
     let need = request.amounts();
     let all = facts.agents.iter().map(|agent| (agent, agent.whys(&need)));
-    let all: Vec<(&AgentFacts, BTreeSet<Why>)> = all.collect();
-    let mut groups: BTreeMap<Why, Vec<&AgentFacts>> = BTreeMap::new();
+    let all: Vec<(&AgentFacts, SortedSet<Why>)> = all.collect();
+    let mut groups: SortedMap<Why, Vec<&AgentFacts>> = SortedMap::new();
     for (agent, whys) in &all {
         // `of_request` reports the limit, once for the whole request.
         let mut others = whys.iter().filter(|why| **why != Why::Limit);
@@ -366,7 +366,7 @@ fn needs(constraints: &[Constraint], need: &ResourceQuantities) -> String {
 /// Returns a reason that concerns all agents. `is_excluded`: quotas never allow the tasks.
 fn of_request(
     facts: &Facts,
-    all: &[(&AgentFacts, BTreeSet<Why>)],
+    all: &[(&AgentFacts, SortedSet<Why>)],
     is_excluded: bool,
 ) -> Option<Reason> {
     let request = &facts.request;
@@ -389,7 +389,7 @@ fn of_request(
         return reason("PREEMPTING", preempting(facts));
     }
     if let Some(limit) = &facts.limit {
-        let only = |(_, whys): &&(_, BTreeSet<Why>)| whys.iter().eq([&Why::Limit]);
+        let only = |(_, whys): &&(_, SortedSet<Why>)| whys.iter().eq([&Why::Limit]);
         let only = all.iter().filter(only).count() as u64;
         return reason("QUOTA_LIMIT", limit_text(facts, limit, only));
     }
@@ -432,9 +432,9 @@ fn of_request(
 fn preempting(facts: &Facts) -> String {
     let rooms = &facts.outlook.stopping;
     let tasks = rooms.iter().map(|(_, tasks)| u64::from(*tasks)).sum();
-    let ids = rooms.iter().map(|(agent, _)| agent).collect_set();
+    let ids = rooms.iter().map(|(agent, _)| agent).collect::<SortedSet<_>>();
     let agents = facts.agents.iter().filter(|agent| ids.contains(&agent.check.agent));
-    let hosts = agents.map(|agent| &agent.hostname).collect_set();
+    let hosts = agents.map(|agent| &agent.hostname).collect::<SortedSet<_>>();
     let hosts: Vec<String> = match hosts.len() {
         0..=NAMED => hosts.into_iter().cloned().collect(),
         more => vec![count(more as u64, "machine")],
@@ -561,7 +561,7 @@ fn reason(
         }
         Why::Offered => {
             let names = group.agents.iter().flat_map(|agent| &agent.offered_to);
-            let names = names.collect_set();
+            let names = names.collect::<SortedSet<_>>();
             reason.frameworks = names.into_iter().cloned().collect();
             match reason.frameworks.as_slice() {
                 [] => format!("{have} room, which is reserved for another offer"),
@@ -594,7 +594,7 @@ fn reason(
 /// Returns the names of the requests for which agents are kept.
 fn holders(group: &Group<'_>) -> String {
     let names = group.agents.iter().filter_map(|it| it.held_for.as_ref());
-    let names = names.collect_set();
+    let names = names.collect::<SortedSet<_>>();
     let names: Vec<String> = names.into_iter().take(NAMED).cloned().collect();
     joined(&names)
 }

@@ -9,7 +9,7 @@ use api::problems::{Problem, Severity};
 use libproc::metrics::{Families, FamilyRequest, Sample};
 use libproc::prelude::*;
 use mesos_api as v1;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedMap, SortedSet};
 use types::{AgentId, Reason, ResourceName, ResourceQuantities, Role, Scalar, TaskState};
 
 use crate::cluster::Agent;
@@ -116,7 +116,7 @@ struct ClusterMetrics {
 struct FrameworkSums {
     connected: u64,
     disconnected: u64,
-    tasks: BTreeMap<TaskState, u64>,
+    tasks: SortedMap<TaskState, u64>,
 }
 
 impl FrameworkSums {
@@ -247,7 +247,7 @@ impl ClusterMetrics {
     }
 
     fn add_frameworks(&self, families: &mut Families) {
-        let mut named: BTreeMap<&str, FrameworkSums> = BTreeMap::new();
+        let mut named: SortedMap<&str, FrameworkSums> = SortedMap::new();
         for framework in self.snapshot.cluster.frameworks() {
             let mut tasks = framework.sums().states.clone();
             let unreachable = framework.unreachable_tasks().count() as u64;
@@ -311,7 +311,7 @@ impl ClusterMetrics {
         ] {
             families.counter(name, help, count as f64);
         }
-        let mut reasons: BTreeMap<(TaskState, String), u64> = BTreeMap::new();
+        let mut reasons: SortedMap<(TaskState, String), u64> = SortedMap::new();
         let ended = counters.tasks_ended_because.iter();
         let ended = ended.map(|((state, _, reason), count)| (*state, *reason, *count));
         let usual = USUAL.map(|(state, reason)| (state, reason, 0));
@@ -348,7 +348,7 @@ fn add_problems(families: &mut Families, problems: &[Problem]) {
             ("framework_id", it.framework_id.as_ref().map_or("", |id| id.as_str())),
         ]
     });
-    let samples = BTreeSet::from_iter(labels).into_iter().map(|labels| sample(labels, 1.0));
+    let samples = SortedSet::from_iter(labels).into_iter().map(|labels| sample(labels, 1.0));
     let help = "1 for each problem and notice of `tepui status`";
     families.gauges("tepui_problem", help, samples.collect());
 }
@@ -362,7 +362,7 @@ fn problems_of(agent: &Agent) -> BTreeSet<&str> {
 }
 
 /// Returns the frameworks with the most tasks, and the sum of the others.
-fn largest(named: BTreeMap<&str, FrameworkSums>) -> Vec<(&str, FrameworkSums)> {
+fn largest(named: SortedMap<&str, FrameworkSums>) -> Vec<(&str, FrameworkSums)> {
     let mut named: Vec<(&str, FrameworkSums)> = named.into_iter().collect();
     if named.len() <= SHOWN {
         return named;

@@ -11,8 +11,8 @@ use libproc::prelude::*;
 use mesos_api::target::parameter;
 use mesos_api::{FileInfo, TimeInfo};
 use serde_json::json;
+use small_code::SortedMap;
 use tokio::sync::mpsc;
-use types::small_code::Collect;
 
 use super::api_error::ApiError;
 use super::v0;
@@ -56,7 +56,7 @@ pub(super) fn routes(routes: &mut Routes<MasterProcess>) {
     routes.any("files/download", |master, request, ctx| later(master, request, ctx, download));
     routes.any("files/debug", |master, request, _| {
         master.gated(request, Realm::MasterReadOnly, |master, request| {
-            let attached = master.attached().collect_map();
+            let attached = master.attached().collect::<SortedMap<_, _>>();
             v0::json(&request, &json!(attached)).unwrap_or_else(Response::from)
         })
     });

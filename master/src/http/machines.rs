@@ -1,12 +1,11 @@
 //! Conversion of machines and maintenance schedules from and to the v1 API.
 
-use std::collections::BTreeMap;
-
 use mesos_api as v1;
 use mesos_api::TimeInfo;
 use mesos_api::convert::FieldError;
 use mesos_api::maintenance::{ClusterStatus, DrainingMachine, InverseOfferAnswer};
 use mesos_api::maintenance::{InverseOfferStatus, Schedule, Window as WindowMessage};
+use small_code::SortedMap;
 use types::{AgentId, MachineId, Unavailability};
 
 use super::api_error::ApiError;
@@ -92,7 +91,7 @@ impl Snapshot {
 
     /// Returns the maintenance state of all machines, with the answers of frameworks.
     pub(super) fn cluster_status(&self) -> ClusterStatus {
-        let mut agents: BTreeMap<MachineId, Vec<&AgentId>> = BTreeMap::new();
+        let mut agents: SortedMap<MachineId, Vec<&AgentId>> = SortedMap::new();
         for agent in self.cluster.agents() {
             let machine = machine_of(&agent.info, agent.pid.upid());
             agents.entry(machine).or_default().push(&agent.id);

@@ -7,7 +7,7 @@ use libproc::prelude::Context;
 use mesos_api as v1;
 use mesos_api::master::call;
 use mesos_api::quota::{QuotaConfig, QuotaInfo, QuotaRequest, QuotaStatus};
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{Quota, ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
 
 use super::api_error::ApiError;

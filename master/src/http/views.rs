@@ -1,12 +1,11 @@
 //! Conversion of agents and frameworks for the operator API.
 
-use std::collections::BTreeMap;
-
 use api::master::FrameworkState;
 use mesos_api::convert::{ResourceFormat, resources_for};
 use mesos_api::master::response::{Agent, Framework, GetMaster, GetRoles, GetWeights};
 use mesos_api::{AgentCapability, MasterInfo, Offer, Resource, Role as RoleView};
 use mesos_api::{DrainConfig, DrainInfo, DrainState, TimeInfo, WeightInfo};
+use small_code::SortedMap;
 use types::{AgentCapability as Capability, Resources, Role};
 
 use super::quota::plain_resources;
@@ -51,7 +50,7 @@ fn time(time_ms: u64) -> TimeInfo {
     TimeInfo { nanoseconds }
 }
 
-fn allocated(by_role: &BTreeMap<&Role, Resources>) -> Vec<Resource> {
+fn allocated(by_role: &SortedMap<&Role, Resources>) -> Vec<Resource> {
     let resources = by_role.iter().flat_map(|(role, resources)| {
         resources_for(resources, ResourceFormat::Endpoint, Some(*role))
     });
@@ -78,7 +77,7 @@ impl Snapshot {
     pub(super) fn framework_message(&self, framework: &cluster::Framework) -> Framework {
         let offers: Vec<&types::Offer> =
             framework.offers().filter_map(|id| self.cluster.offer(id)).collect();
-        let mut offered: BTreeMap<&Role, Resources> = BTreeMap::new();
+        let mut offered: SortedMap<&Role, Resources> = SortedMap::new();
         for offer in &offers {
             *offered.entry(&offer.role).or_default() += &offer.resources;
         }

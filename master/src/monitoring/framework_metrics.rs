@@ -1,8 +1,9 @@
 //! Counters of each framework, under the names of Apache Mesos: `master/frameworks/NAME/ID/…`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use small_code::SortedMap;
 use types::{FrameworkId, Role, TaskState};
 
 use crate::cluster::Framework;
@@ -81,18 +82,18 @@ const STATES: [TaskState; 14] = [
 
 /// Counters of all frameworks that have not ended.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct FrameworkMetrics(BTreeMap<FrameworkId, Counters>);
+pub(crate) struct FrameworkMetrics(SortedMap<FrameworkId, Counters>);
 
 /// Number of events that each framework was sent, by the name of the message.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct EventCounts(BTreeMap<FrameworkId, BTreeMap<&'static str, u64>>);
+pub(crate) struct EventCounts(SortedMap<FrameworkId, SortedMap<&'static str, u64>>);
 
 /// Counters of a framework since it subscribed with this master.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Counters {
-    calls: BTreeMap<&'static str, u64>,
-    operations: BTreeMap<&'static str, u64>,
-    tasks_ended: BTreeMap<TaskState, u64>,
+    calls: SortedMap<&'static str, u64>,
+    operations: SortedMap<&'static str, u64>,
+    tasks_ended: SortedMap<TaskState, u64>,
     suppressed: BTreeSet<Role>,
     pub(crate) offers_sent: u64,
     pub(crate) offers_accepted: u64,
@@ -173,7 +174,7 @@ impl FrameworkMetrics {
         &self,
         framework: &Framework,
         events: &EventCounts,
-        values: &mut BTreeMap<String, f64>,
+        values: &mut SortedMap<String, f64>,
     ) {
         let none = Counters::default();
         let counters = self.0.get(&framework.id).unwrap_or(&none);
@@ -188,7 +189,7 @@ impl FrameworkMetrics {
         put("offers/accepted", *offers_accepted);
         put("offers/declined", *offers_declined);
         put("offers/rescinded", *offers_rescinded);
-        let nothing = BTreeMap::new();
+        let nothing = SortedMap::new();
         let events = events.0.get(&framework.id).unwrap_or(&nothing);
         for (kind, names, counts) in
             [("calls", &CALLS[..], &counters.calls), ("events", &EVENTS[..], events)]
@@ -242,6 +243,8 @@ fn encoded(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use api::master::FrameworkState;
     use types::FrameworkInfo;
 

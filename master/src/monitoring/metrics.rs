@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use libproc::metrics::{Families, Timer};
 use serde::Serialize;
+use small_code::SortedMap;
 use types::{FrameworkId, Reason, Source, TaskState};
 
 use crate::monitoring::framework_metrics::FrameworkMetrics;
@@ -22,13 +23,13 @@ pub(crate) struct Metrics {
     pub(crate) tasks_ended: BTreeMap<String, u64>,
     /// Tasks that ended, by state, origin and reason.
     #[serde(skip)]
-    pub(crate) tasks_ended_because: BTreeMap<(TaskState, Source, Reason), u64>,
+    pub(crate) tasks_ended_because: SortedMap<(TaskState, Source, Reason), u64>,
     pub(crate) tasks_launched: u64,
     pub(crate) tasks_refused: u64,
     /// Messages that arrived, by name.
-    pub(crate) messages_received: BTreeMap<&'static str, u64>,
+    pub(crate) messages_received: SortedMap<&'static str, u64>,
     /// Messages that had no effect because they were invalid, or not from the process they named; by name.
-    pub(crate) messages_dropped: BTreeMap<&'static str, u64>,
+    pub(crate) messages_dropped: SortedMap<&'static str, u64>,
     /// Messages from frameworks, by principal.
     pub(crate) messages_of_principals: BTreeMap<String, u64>,
     pub(crate) agent_registrations: u64,

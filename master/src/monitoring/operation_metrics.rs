@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use small_code::SortedMap;
 use types::OperationState;
 
 use crate::process::MasterProcess;
@@ -31,7 +32,7 @@ const STATES: [(OperationState, &str); 8] = [
 
 /// Number of operations by name and state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OperationCounts(BTreeMap<(&'static str, OperationState), u64>);
+pub(crate) struct OperationCounts(SortedMap<(&'static str, OperationState), u64>);
 
 impl OperationCounts {
     pub(crate) fn add(&mut self, operation: &'static str, state: OperationState) {

@@ -3,7 +3,6 @@
 //! The master asks schedulers, stores and the other masters when a client needs the answer, and stores nothing. So an
 //! answer includes every change that was confirmed before the request, and a scheduler that hangs is noticed.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,9 +19,9 @@ use futures_util::future::{LocalBoxFuture, OptionFuture, join_all, select_ok};
 use libproc::AskError;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
+use small_code::{Collect as _, SortedSet};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-use types::small_code::Collect;
 use types::{FrameworkId, Role, TaskId};
 
 use crate::cluster::{Agent, ClusterState};
@@ -238,11 +237,11 @@ impl Examination {
 
 impl Snapshot {
     /// Returns the agents about which there is nothing to report. Their summaries would take long in a large cluster.
-    fn ordinary_agents(&self, held: &HeldByFramework) -> BTreeSet<&types::AgentId> {
+    fn ordinary_agents(&self, held: &HeldByFramework) -> SortedSet<&types::AgentId> {
         let cluster = &self.cluster;
         let holders = cluster.holders(held);
         let lost = cluster.unreachable_agents().map(|lost| lost.agent.pid.upid());
-        let lost = lost.collect_set(); // the rules look for their successors
+        let lost = lost.collect::<SortedSet<_>>(); // the rules look for their successors
         let is_ordinary = |agent: &&Agent| {
             agent.state(cluster.deactivation(&agent.id)) == AgentState::Active
                 && agent.problems.is_empty()

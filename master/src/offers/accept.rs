@@ -1,9 +1,8 @@
 //! Plans ACCEPT calls: applies operations in order to the offered resources. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::claims::Refusal;
 use api::role_rules::RoleRules;
+use small_code::{SortedMap, SortedSet};
 use types::{Conversion, ExecutorInfo, Operation, OperationId, Resources, Role, TaskId, TaskInfo};
 
 use crate::cluster::{Agent, Framework};
@@ -67,8 +66,8 @@ pub(crate) fn plan(
         rules,
         left: offered,
         conditions,
-        launched: BTreeSet::new(),
-        started: BTreeMap::new(),
+        launched: SortedSet::new(),
+        started: SortedMap::new(),
     };
     for operation in operations {
         let id = ids.next().flatten();

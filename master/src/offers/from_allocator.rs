@@ -1,11 +1,11 @@
 //! Messages from the allocator.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use allocator::{Allocation, Command};
 use api::scheduler;
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 use types::{Filters, FrameworkId, Offer, OfferId};
 
 use crate::cluster::{Freed, NoRoom, UsedBy};
@@ -30,8 +30,8 @@ impl Handler<Allocated> for MasterProcess {
     type Result = ();
     fn handle(&mut self, message: Allocated, ctx: &mut Context<Self>) {
         let Allocated { seen, allocations } = message;
-        let mut offers: BTreeMap<FrameworkId, Vec<Offer>> = BTreeMap::new();
-        let mut incomplete: BTreeSet<(FrameworkId, String)> = BTreeSet::new();
+        let mut offers: SortedMap<FrameworkId, Vec<Offer>> = SortedMap::new();
+        let mut incomplete: SortedSet<(FrameworkId, String)> = SortedSet::new();
         for allocation in allocations {
             let gang = self.gang_of(&allocation);
             match self.offer(allocation, seen, ctx) {
@@ -168,7 +168,7 @@ impl MasterProcess {
         let Some(timeout) = self.options.offer_timeout else {
             return;
         };
-        let ids: BTreeSet<OfferId> = offers.iter().map(|offer| offer.id.clone()).collect();
+        let ids: SortedSet<OfferId> = offers.iter().map(|offer| offer.id.clone()).collect();
         ctx.after(timeout, move |this, ctx| {
             this.rescind_for(&ids, Some(Filters::default()), ctx);
             this.debug_check_invariants();

@@ -3,10 +3,11 @@
 //! Operators see such frameworks after some seconds, and the master takes the offers back after some minutes. With
 //! `--offer-timeout`, every offer has that time limit instead, as in Apache Mesos.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Filters, FrameworkId, OfferId};
 
 use crate::cluster::{ClusterState, Framework};
@@ -23,11 +24,11 @@ pub(crate) const HELD_MAX_MS: u64 = 5 * 60_000;
 const REFUSED: Duration = Duration::from_secs(60);
 
 /// Offers that frameworks hold without answering, although others could use the resources.
-pub(crate) type HeldByFramework = BTreeMap<FrameworkId, Vec<OfferId>>;
+pub(crate) type HeldByFramework = SortedMap<FrameworkId, Vec<OfferId>>;
 
 /// Open offers, with the time at which they were first seen, by the master's steady clock.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct HeldOffers(BTreeMap<OfferId, u64>);
+pub(crate) struct HeldOffers(SortedMap<OfferId, u64>);
 
 impl HeldOffers {
     /// Updates the list of open offers.
@@ -53,7 +54,7 @@ impl MasterProcess {
         self.held_offers.look(self.cluster.offers().map(|offer| &offer.id), now_ms);
         if self.options.offer_timeout.is_none() {
             let old = self.unanswered(HELD_MAX_MS);
-            let old: BTreeSet<OfferId> = old.into_values().flatten().collect();
+            let old: SortedSet<OfferId> = old.into_values().flatten().collect();
             if !old.is_empty() {
                 tracing::warn!(offers = old.len(), "taking back offers that were not answered");
                 self.rescind_for(&old, Some(Filters::refuse(REFUSED)), ctx);
@@ -104,14 +105,14 @@ impl MasterProcess {
 
 impl ClusterState {
     /// Returns the names of frameworks that hold offers of each agent.
-    pub(crate) fn holders(&self, held: &HeldByFramework) -> BTreeMap<AgentId, Vec<String>> {
-        let mut holders: BTreeMap<AgentId, Vec<String>> = BTreeMap::new();
+    pub(crate) fn holders(&self, held: &HeldByFramework) -> SortedMap<AgentId, Vec<String>> {
+        let mut holders: SortedMap<AgentId, Vec<String>> = SortedMap::new();
         for (id, offers) in held {
             let Some(framework) = self.framework(id) else {
                 continue;
             };
             let offers = offers.iter().filter_map(|id| self.offer(id));
-            let agents: BTreeSet<&AgentId> = offers.map(|offer| &offer.agent_id).collect();
+            let agents: SortedSet<&AgentId> = offers.map(|offer| &offer.agent_id).collect();
             for agent in agents {
                 let names = holders.entry(agent.clone()).or_default();
                 names.push(framework.info.name.clone());

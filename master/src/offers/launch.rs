@@ -1,11 +1,10 @@
 //! Handles ACCEPT: launches tasks on offered resources.
 
-use std::collections::BTreeSet;
-
 use api::agent::{RunGroup, RunTask};
 use api::master::Accept;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use small_code::SortedSet;
 use types::{AgentId, ExecutorInfo, FrameworkId, Offer, OfferId, Operation, Reason, Resources};
 use types::{Role, Source, Task, TaskId, TaskInfo, TaskState, TaskStatus};
 
@@ -41,7 +40,7 @@ impl MasterProcess {
 
     /// Checks that offers belong to the framework and can be used together.
     fn check_offers(&self, id: &FrameworkId, offers: &[OfferId]) -> Result<(), &'static str> {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let mut first: Option<&Offer> = None;
         for offer in offers {
             if !seen.insert(offer) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use allocator::Command;
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{AgentId, FrameworkId, Task, TaskId, TaskRequest, TaskState, TaskStatus};
 
 use crate::process::MasterProcess;

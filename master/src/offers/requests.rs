@@ -9,8 +9,8 @@ use api::master::SetRequests;
 use api::programs::{MEMBER_SEPARATOR, TASKS_LABEL};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use small_code::Collect as _;
 use types::TaskRequest;
-use types::small_code::Collect;
 use types::{Constraint, FrameworkId, MAX_REQUESTS, OfferedTasks, Role};
 
 use crate::cluster::Framework;

@@ -1,6 +1,5 @@
 //! Validation of tasks against their offer. Pure: the size of a task is determined by encoding it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::authority::NotAllowed;
@@ -9,6 +8,7 @@ use api::role_rules::{BrokenRule, RoleRules, TaskTerms};
 use api::uploads::UploadRefusal;
 use libproc::fits_in_a_message;
 use mesos_api::convert::TaskMount;
+use small_code::{SortedMap, SortedSet};
 use types::{Ability, AgentId, Operation, Resource, VolumeMount};
 use types::{CommandInfo, Offer, PRIORITY_LABEL, Priority, TaskInfo, UploadDigest};
 use types::{ExecutorId, ExecutorInfo, InvalidInfo, MAX_TASK_DATA_BYTES, Resources, Role, TaskId};
@@ -171,8 +171,8 @@ pub(crate) struct ValidationContext<'a> {
     pub(crate) rules: &'a RoleRules,
     pub(crate) left: Resources,
     pub(crate) conditions: Conditions,
-    pub(crate) launched: BTreeSet<TaskId>,
-    pub(crate) started: BTreeMap<ExecutorId, ExecutorInfo>,
+    pub(crate) launched: SortedSet<TaskId>,
+    pub(crate) started: SortedMap<ExecutorId, ExecutorInfo>,
 }
 
 /// Resources that a valid task needs.
@@ -238,7 +238,7 @@ impl ValidationContext<'_> {
         executor: &ExecutorInfo,
         tasks: &[TaskInfo],
     ) -> Result<Need, TaskError> {
-        let mut names = BTreeSet::new();
+        let mut names = SortedSet::new();
         for task in tasks {
             let member =
                 |fault: TaskError| TaskError::Member(task.task_id.clone(), Box::new(fault));

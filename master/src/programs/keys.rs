@@ -8,7 +8,7 @@ use api::secrets::{Sealed, SecretValue};
 use libproc::prelude::*;
 use libproc::security::LocalUser;
 use mesos_api::convert::UsedSecrets;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{Role, Task, TaskState};
 
 use crate::audit::{Action, Change};

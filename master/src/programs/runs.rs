@@ -1,12 +1,11 @@
 //! Relays requests of clients to runs of spawned actors. See [`api::runs`].
 
-use std::collections::BTreeMap;
-
 use api::access::{Object, Permission};
 use api::authority::Requester;
 use api::master::{FrameworkState, ReadRun, ScaleRun, ServeRun};
 use api::runs::{HELD, RELAY_LABEL, RunRefusal, RunRequest};
 use libproc::prelude::*;
+use small_code::SortedMap;
 use types::{FrameworkId, Role};
 
 use crate::audit::Action;
@@ -22,14 +21,14 @@ type Polled = Result<Option<(u64, RunRequest)>, RunRefusal>;
 /// The requests and polls that the master holds. Each has a number, and expires after [`HELD`].
 #[derive(Default)]
 pub(crate) struct Relays {
-    runs: BTreeMap<FrameworkId, Relay>,
+    runs: SortedMap<FrameworkId, Relay>,
     last_number: u64,
 }
 
 #[derive(Default)]
 struct Relay {
-    unfetched: BTreeMap<u64, RunRequest>,
-    clients: BTreeMap<u64, Responder>,
+    unfetched: SortedMap<u64, RunRequest>,
+    clients: SortedMap<u64, Responder>,
     poll: Option<(u64, Answer<Polled>)>,
 }
 

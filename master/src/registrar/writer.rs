@@ -1,15 +1,15 @@
 //! Stores changes of the registry. Changes that arrive during a write are stored together in the
 //! next one, so a thousand agents that register at once cause only a few writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use libproc::metrics::Timer;
+use small_code::{Collect as _, SortedMap};
 use state::{Encoded, State, Transaction, Variable};
 use tokio::sync::{mpsc, oneshot};
-use types::small_code::Collect;
 
 use super::{RegistrarError, StoreResult};
 use crate::registry::{ACCESS, Edit, GRANTS, RULES, Record, SECRETS, SERVICES, VOLUMES};
@@ -41,7 +41,7 @@ pub(super) type Features = BTreeSet<&'static str>;
 /// The variable that names the leading master. All changes depend on it.
 pub(super) type Fence = Variable<super::recovery::Epoch>;
 /// Stored variables, by name.
-pub(super) type Handles = BTreeMap<String, Stored>;
+pub(super) type Handles = SortedMap<String, Stored>;
 
 /// A stored variable.
 #[derive(Debug)]
@@ -174,7 +174,7 @@ impl WriteLoop {
     async fn run(mut self, took: &Timer) -> bool {
         let mut batch = Vec::new();
         while self.requests.recv_many(&mut batch, BATCH_MAX).await > 0 {
-            let mut edits: BTreeMap<String, Option<Record>> = BTreeMap::new();
+            let mut edits: SortedMap<String, Option<Record>> = SortedMap::new();
             let mut waiting = Vec::new();
             for request in batch.drain(..) {
                 edits.extend(request.edits.into_iter().map(|edit| (edit.name, edit.record)));
@@ -194,7 +194,7 @@ impl WriteLoop {
         true
     }
 
-    async fn store(&mut self, edits: BTreeMap<String, Option<Record>>) -> bool {
+    async fn store(&mut self, edits: SortedMap<String, Option<Record>>) -> bool {
         let before = self.features();
         let added = edits.iter().filter(|(_, record)| record.is_some());
         let added = added.filter_map(|(name, _)| feature_of(name));
@@ -205,7 +205,7 @@ impl WriteLoop {
         }
         match self.features() {
             after if after == during => true,
-            after => self.store_edits(BTreeMap::new(), &after).await,
+            after => self.store_edits(SortedMap::new(), &after).await,
         }
     }
 
@@ -221,7 +221,7 @@ impl WriteLoop {
 
     async fn store_edits(
         &mut self,
-        edits: BTreeMap<String, Option<Record>>,
+        edits: SortedMap<String, Option<Record>>,
         features: &Features,
     ) -> bool {
         let Some(mut transaction) = self.transaction(features) else {

@@ -1,9 +1,8 @@
 //! The newest changes of the cluster. Each is a record of its own, which earlier versions ignore and keep.
 
-use std::collections::BTreeMap;
-
 use api::audit::{Entry, proof};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 use super::{Edit, record};
 
@@ -27,7 +26,7 @@ pub(crate) struct ChangeRecord {
 /// The newest changes, by number.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    all: BTreeMap<u64, Entry>,
+    all: SortedMap<u64, Entry>,
     /// Number of changes without a request.
     own: usize,
 }

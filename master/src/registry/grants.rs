@@ -1,10 +1,9 @@
 //! Stores grants. The first ones are part of the record `access`, which earlier versions read. Each further one is a
 //! record of its own, so that a change does not write all grants again.
 
-use std::collections::BTreeMap;
-
 use api::access::Grant;
 use sha2::{Digest as _, Sha256};
+use small_code::SortedMap;
 use types::Role;
 
 use super::{AccessRecord, Edit, MAX_RECORD_BYTES, Record, Registry, RegistryError, fits, record};
@@ -18,7 +17,7 @@ const TOGETHER_MAX: usize = 100;
 /// The grants that are records of their own.
 #[derive(Debug, Default)]
 pub(super) struct SeparateGrants {
-    all: BTreeMap<(String, Role), Grant>,
+    all: SortedMap<(String, Role), Grant>,
     /// Size of all grants as JSON. It has the same limit as a single record, because agents receive all grants in one
     /// message.
     bytes: usize,
@@ -100,6 +99,8 @@ fn name(grant: &Grant) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use api::access::Level;
 
     use super::*;

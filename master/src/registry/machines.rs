@@ -1,10 +1,8 @@
 //! Maintenance schedule. A scheduled machine is draining until it is taken down. It leaves the
 //! schedule when it is brought up. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{MachineId, Unavailability};
 
 /// Machines that are unavailable at the same time.
@@ -20,16 +18,16 @@ pub(crate) struct Window {
 pub(crate) struct Machines {
     windows: Vec<Window>,
     /// Unavailability by machine, for quick access: each offer needs it.
-    scheduled: BTreeMap<MachineId, Unavailability>,
+    scheduled: SortedMap<MachineId, Unavailability>,
     /// Machines that are down. Each of them is in a window.
-    down: BTreeSet<MachineId>,
+    down: SortedSet<MachineId>,
 }
 
 /// Stored form of the schedule.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     windows: Vec<Window>,
-    down: BTreeSet<MachineId>,
+    down: SortedSet<MachineId>,
 }
 
 impl From<Stored> for Machines {
@@ -45,12 +43,12 @@ impl From<Machines> for Stored {
     }
 }
 
-fn by_machine(windows: &[Window]) -> BTreeMap<MachineId, Unavailability> {
+fn by_machine(windows: &[Window]) -> SortedMap<MachineId, Unavailability> {
     let times = windows.iter().flat_map(|window| {
         let machines = window.machines.iter();
         machines.map(|id| (id.clone(), window.unavailability))
     });
-    times.collect_map()
+    times.collect::<SortedMap<_, _>>()
 }
 
 /// Maintenance operations.
@@ -194,7 +192,7 @@ impl Machines {
 }
 
 /// Checks that a list is not empty, and names each machine once.
-fn some(ids: &[MachineId]) -> Result<BTreeSet<&MachineId>, MachineFault> {
+fn some(ids: &[MachineId]) -> Result<SortedSet<&MachineId>, MachineFault> {
     if ids.is_empty() {
         return Err(MachineFault::NoMachines);
     }
@@ -203,8 +201,8 @@ fn some(ids: &[MachineId]) -> Result<BTreeSet<&MachineId>, MachineFault> {
 
 fn distinct<'a>(
     ids: impl IntoIterator<Item = &'a MachineId>,
-) -> Result<BTreeSet<&'a MachineId>, MachineFault> {
-    let mut seen = BTreeSet::new();
+) -> Result<SortedSet<&'a MachineId>, MachineFault> {
+    let mut seen = SortedSet::new();
     for id in ids {
         if !seen.insert(id) {
             return Err(MachineFault::Twice(id.clone()));

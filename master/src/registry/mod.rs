@@ -21,6 +21,7 @@ use api::role_rules::{RoleRules, RulesByRole};
 use api::secrets::SecretName;
 use libproc::Upid;
 use serde::Serialize;
+use small_code::SortedMap;
 use types::{AgentId, AgentInfo, DrainConfig, FrameworkId, Quota, Role};
 
 use crate::cluster::{Deactivation, Drain, ServiceChanges, ServiceRecord};
@@ -100,7 +101,7 @@ pub(crate) enum Operation {
     /// Ends a framework at this time, in milliseconds since 1970.
     EndFramework(FrameworkId, u64),
     /// Sets weights of roles, in thousandths.
-    SetWeights(BTreeMap<Role, u64>),
+    SetWeights(SortedMap<Role, u64>),
     /// Changes the maintenance schedule.
     Maintain(Maintenance),
     /// Sets quotas of roles.
@@ -212,27 +213,27 @@ pub(crate) struct RegistryLimits {
 
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    agents: BTreeMap<AgentId, AgentRecord>,
+    agents: SortedMap<AgentId, AgentRecord>,
     admitted: usize,
     /// Unreachable agents, in the order in which they were lost. Can contain agents that have
     /// returned.
     order: VecDeque<AgentId>,
     /// Agents that were marked gone, oldest first.
     gone: VecDeque<AgentId>,
-    frameworks: BTreeMap<FrameworkId, FrameworkRecord>,
+    frameworks: SortedMap<FrameworkId, FrameworkRecord>,
     /// Ended frameworks, oldest first.
     ended: VecDeque<FrameworkId>,
-    weights: BTreeMap<Role, u64>,
+    weights: SortedMap<Role, u64>,
     machines: Machines,
     /// Quotas that differ from the default.
     quotas: BTreeMap<Role, Quota>,
     role_rules: RulesByRole,
     usage: UsageSums,
     /// Encrypted secrets.
-    secrets: BTreeMap<SecretName, SecretRecord>,
+    secrets: SortedMap<SecretName, SecretRecord>,
     programs: Programs,
     /// Services with published ports, by number.
-    services: BTreeMap<u16, ServiceRecord>,
+    services: SortedMap<u16, ServiceRecord>,
     uploads: Catalog,
     volumes: VolumeRecords,
     changes: Changes,
@@ -322,7 +323,7 @@ impl Registry {
     }
 
     /// Returns the weights that operators have set, in thousandths.
-    pub(crate) fn weights(&self) -> &BTreeMap<Role, u64> {
+    pub(crate) fn weights(&self) -> &SortedMap<Role, u64> {
         &self.weights
     }
 
@@ -347,7 +348,7 @@ impl Registry {
     }
 
     /// Returns the encrypted secrets.
-    pub(crate) fn secrets(&self) -> &BTreeMap<SecretName, SecretRecord> {
+    pub(crate) fn secrets(&self) -> &SortedMap<SecretName, SecretRecord> {
         &self.secrets
     }
 
@@ -357,7 +358,7 @@ impl Registry {
     }
 
     /// Returns the services with published ports, by number.
-    pub(crate) fn services(&self) -> &BTreeMap<u16, ServiceRecord> {
+    pub(crate) fn services(&self) -> &SortedMap<u16, ServiceRecord> {
         &self.services
     }
 

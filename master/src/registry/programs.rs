@@ -1,9 +1,8 @@
 //! Keys of deployed programs. Each is a record of its own, which earlier versions ignore and keep.
 
-use std::collections::BTreeMap;
-
 use api::programs::ProgramKey;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use types::Role;
 
 use super::{Edit, Record, RegistryError};
@@ -26,7 +25,7 @@ pub(crate) struct ProgramRecord {
 
 /// The programs, by the names of their records.
 #[derive(Debug, Default)]
-pub(crate) struct Programs(BTreeMap<String, ProgramRecord>);
+pub(crate) struct Programs(SortedMap<String, ProgramRecord>);
 
 impl Programs {
     pub(crate) fn get(&self, role: &Role, name: &str) -> Option<&ProgramRecord> {

@@ -9,6 +9,7 @@ use api::role_rules::RulesByRole;
 use api::secrets::SecretName;
 use libproc::Upid;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use types::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Quota, Role};
 
 use super::changes::ChangeRecord;
@@ -60,7 +61,7 @@ pub(crate) enum Record {
     Agent(AgentRecord),
     Framework(FrameworkRecord),
     /// Weights of roles, in thousandths.
-    Weights(BTreeMap<Role, u64>),
+    Weights(SortedMap<Role, u64>),
     /// Maintenance schedule.
     Machines(Machines),
     /// Quotas of roles.
@@ -225,7 +226,7 @@ pub(super) fn framework(id: &FrameworkId, record: Option<&FrameworkRecord>) -> E
     Edit { name: format!("frameworks/{id}"), record: record.cloned().map(Record::Framework) }
 }
 
-pub(super) fn weights(weights: &BTreeMap<Role, u64>) -> Edit {
+pub(super) fn weights(weights: &SortedMap<Role, u64>) -> Edit {
     Edit { name: WEIGHTS.to_owned(), record: Some(Record::Weights(weights.clone())) }
 }
 

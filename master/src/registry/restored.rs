@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use api::audit;
+use small_code::{Collect as _, SortedMap, SortedSet};
 use state::{Encoded, Entry, MemoryStorage, State, Variable};
 use types::FrameworkId;
-use types::small_code::Collect;
 
 use super::changes::ChangeRecord;
 use super::record::{self, ACCESS, AccessRecord, CHANGES, Presence, Record};
@@ -27,8 +27,9 @@ fn record_in(entries: &[Entry], name: &str) -> Option<Record> {
 /// themselves.
 pub fn replaced_settings(present: &[Entry], restored: &[Entry]) -> BTreeSet<&'static str> {
     let own = present.iter().filter(|entry| entry.name != EPOCH && !entry.name.starts_with(KEPT));
-    let records = own.map(|entry| (entry.name.as_str(), decoded(entry))).collect_map();
-    let restored = restored.iter().map(|entry| entry.name.as_str()).collect_set();
+    let records =
+        own.map(|entry| (entry.name.as_str(), decoded(entry))).collect::<SortedMap<_, _>>();
+    let restored = restored.iter().map(|entry| entry.name.as_str()).collect::<SortedSet<_>>();
     let is_connected = |name: String| match records.get(name.as_str()) {
         Some(Some(Record::Agent(agent))) => agent.presence == Presence::Admitted,
         Some(Some(Record::Framework(it))) => it.away_since_ms.is_none() && it.ended_ms.is_none(),
@@ -143,8 +144,11 @@ pub async fn with_history(
     restoration: audit::Entry,
 ) -> Result<Vec<Entry>, state::Error> {
     let is_change = |entry: &&Entry| entry.name.starts_with(CHANGES);
-    let present =
-        present.iter().filter(is_change).map(|entry| (entry.name.as_str(), entry)).collect_map();
+    let present = present
+        .iter()
+        .filter(is_change)
+        .map(|entry| (entry.name.as_str(), entry))
+        .collect::<SortedMap<_, _>>();
     restored.retain(|entry| !present.contains_key(entry.name.as_str()));
     restored.extend(present.into_values().cloned());
     let names = restored.iter().map(|entry| entry.name.as_str());

@@ -1,10 +1,8 @@
 //! Records of uploads, and of the frameworks that need them. Earlier versions ignore and keep these records.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::uploads::{Hasher, UploadInfo, in_role, usable_roles};
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{FrameworkId, Role, UploadDigest};
 
 use super::{Edit, Record};
@@ -36,7 +34,7 @@ impl UploadRecord {
 pub(crate) enum CatalogRecord {
     Upload(UploadRecord),
     /// Uploads that a framework needs.
-    Needs(FrameworkId, BTreeSet<UploadDigest>),
+    Needs(FrameworkId, SortedSet<UploadDigest>),
     /// Time of the last [`CatalogChange::Fence`], in milliseconds since 1970.
     Fence(u64),
 }
@@ -49,7 +47,7 @@ pub(crate) enum CatalogChange {
     /// Removes uploads.
     Remove(Vec<UploadKey>),
     /// Sets the uploads that a framework needs.
-    Need(FrameworkId, BTreeSet<UploadDigest>),
+    Need(FrameworkId, SortedSet<UploadDigest>),
     /// Changes nothing. It is only stored if this master still leads, and all earlier changes are stored.
     Fence(u64),
 }
@@ -57,8 +55,8 @@ pub(crate) enum CatalogChange {
 /// The uploads of the cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Catalog {
-    uploads: BTreeMap<UploadKey, UploadRecord>,
-    needs: BTreeMap<FrameworkId, BTreeSet<UploadDigest>>,
+    uploads: SortedMap<UploadKey, UploadRecord>,
+    needs: SortedMap<FrameworkId, SortedSet<UploadDigest>>,
 }
 
 impl Catalog {
@@ -102,7 +100,7 @@ impl Catalog {
     }
 
     /// Returns the uploads that each framework needs.
-    pub(crate) fn needs(&self) -> &BTreeMap<FrameworkId, BTreeSet<UploadDigest>> {
+    pub(crate) fn needs(&self) -> &SortedMap<FrameworkId, SortedSet<UploadDigest>> {
         &self.needs
     }
 
@@ -167,7 +165,7 @@ pub fn uploads_in(entries: &[state::Entry]) -> Result<Vec<(UploadInfo, bool)>, s
             catalog.restore(record);
         }
     }
-    let needed = catalog.needs.values().flatten().collect_set();
+    let needed = catalog.needs.values().flatten().collect::<SortedSet<_>>();
     let all = catalog.uploads().map(|record| &record.upload);
     let all = all.map(|upload| (upload.clone(), needed.contains(&upload.digest)));
     Ok(all.collect())

@@ -1,11 +1,10 @@
 //! Sums of the resources that tasks have held, with one record for each day, role and user. Earlier releases ignore
 //! them.
 
-use std::collections::BTreeMap;
-
 use api::usage::{USAGE_DAYS, Used};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use small_code::SortedMap;
 use types::Role;
 
 use super::{Edit, Record};
@@ -24,7 +23,7 @@ pub(crate) struct UsageRecord {
 
 /// Sums by day, role and user.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct UsageSums(BTreeMap<Key, Used>);
+pub(crate) struct UsageSums(SortedMap<Key, Used>);
 
 impl UsageSums {
     pub(crate) fn is_empty(&self) -> bool {

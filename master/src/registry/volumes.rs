@@ -1,8 +1,7 @@
 //! Records of named volumes. They keep a name taken while the machine with the files is away.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Role, Scalar, VolumeLabel};
 
 use super::{Edit, Record};
@@ -46,10 +45,10 @@ pub(crate) struct VolumeChanges {
 /// The records of all named volumes.
 #[derive(Debug, Default)]
 pub(crate) struct VolumeRecords {
-    by_agent: BTreeMap<AgentId, BTreeMap<VolumeId, VolumeRecord>>,
+    by_agent: SortedMap<AgentId, SortedMap<VolumeId, VolumeRecord>>,
     /// Agent and id of the volumes with each role and name.
-    by_name: BTreeMap<(Role, String), BTreeSet<(AgentId, String)>>,
-    by_id: BTreeMap<VolumeId, BTreeSet<AgentId>>,
+    by_name: SortedMap<(Role, String), SortedSet<(AgentId, String)>>,
+    by_id: SortedMap<VolumeId, SortedSet<AgentId>>,
 }
 
 impl VolumeRecords {
@@ -74,7 +73,7 @@ impl VolumeRecords {
 
     /// Returns the records of an agent.
     pub(crate) fn on(&self, agent_id: &AgentId) -> impl Iterator<Item = &VolumeRecord> {
-        self.by_agent.get(agent_id).into_iter().flat_map(BTreeMap::values)
+        self.by_agent.get(agent_id).into_iter().flat_map(SortedMap::values)
     }
 
     /// Returns the records with a name. Several are a conflict.
@@ -125,7 +124,7 @@ impl VolumeRecords {
     }
 }
 
-fn remove_from<K: Ord, V: Ord>(index: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
+fn remove_from<K: Ord, V: Ord>(index: &mut SortedMap<K, SortedSet<V>>, key: &K, value: &V) {
     if index.get_mut(key).is_some_and(|values| values.remove(value) && values.is_empty()) {
         index.remove(key);
     }

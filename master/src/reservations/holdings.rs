@@ -1,12 +1,10 @@
 //! Reservations and volumes for operators: lists them, and changes them.
 
-use std::collections::BTreeSet;
-
 use api::claims::Refusal;
 use api::master::{AgentHoldings, GetHoldings, GetHoldingsPage, GetLimitsLeft, HeldResources};
 use libproc::Soon;
 use libproc::prelude::*;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 use types::{AgentId, Conversion, Holding, OfferId, Operation, Resource, Resources, Task, TaskId};
 use types::{Quota, ResourceQuantities, Role};
 
@@ -26,7 +24,7 @@ use crate::reservations::operations::PendingOperation;
 pub(crate) struct Planned {
     steps: Vec<(Operation, Conversion)>,
     /// Offers that have to be rescinded before.
-    offers: BTreeSet<OfferId>,
+    offers: SortedSet<OfferId>,
     /// Roles with a limit that use more afterwards.
     raised: Vec<Role>,
 }
@@ -244,11 +242,12 @@ impl ClusterState {
         &self,
         agent: &Agent,
         needed: &Resources,
-    ) -> Option<BTreeSet<OfferId>> {
+    ) -> Option<SortedSet<OfferId>> {
         let mut have = agent.free();
-        let mut chosen = BTreeSet::new();
+        let mut chosen = SortedSet::new();
         let offers = agent.offers().filter_map(|id| self.offer(id));
-        let mut left = offers.map(|offer| (&offer.id, &offer.resources)).collect_map();
+        let mut left =
+            offers.map(|offer| (&offer.id, &offer.resources)).collect::<SortedMap<_, _>>();
         while !have.contains(needed) {
             let lacks = needed - &have;
             // What would still be missing with this offer. The smallest rest is the best.

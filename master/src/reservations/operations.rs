@@ -1,10 +1,10 @@
 //! Operations that agents have not confirmed yet, and the outcomes of the latest ones. Pure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use api::agent::Convert;
 use api::master::ConversionOutcome;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{AgentId, FrameworkId, Operation, OperationId, OperationState, OperationStatus};
 use types::{Conversion, Resources};
 
@@ -18,7 +18,7 @@ const STATUSES_MAX: usize = 10_000;
 pub(crate) struct Operations {
     /// Number of the latest operation.
     latest: u64,
-    pending: BTreeMap<u64, PendingOperation>,
+    pending: SortedMap<u64, PendingOperation>,
     /// Final statuses of the latest operations with ids, oldest first.
     statuses: VecDeque<(FrameworkId, OperationStatus)>,
     /// Final statuses that were not sent because their schedulers were disconnected, oldest first.
@@ -99,9 +99,9 @@ impl Operations {
     }
 
     /// Removes all operations of an agent, in order.
-    pub(crate) fn take_of(&mut self, agent_id: &AgentId) -> BTreeMap<u64, PendingOperation> {
+    pub(crate) fn take_of(&mut self, agent_id: &AgentId) -> SortedMap<u64, PendingOperation> {
         let is_its = |_: &u64, it: &mut PendingOperation| it.agent_id == *agent_id;
-        self.pending.extract_if(.., is_its).collect_map()
+        self.pending.extract_if(.., is_its).collect::<SortedMap<_, _>>()
     }
 
     /// Returns whether an agent has to confirm operations.

@@ -1,10 +1,10 @@
 //! Quotas and weights of roles: checks, changes, and offers that are rescinded for quotas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use allocator::Command;
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 use types::{OfferId, Quota, ResourceLimits, ResourceQuantities, Role};
 
 use crate::audit::Done;
@@ -123,7 +123,7 @@ impl MasterProcess {
         let known = known.get(role);
         let mut has = known.map(|role| role.consumed()).unwrap_or_default();
         has += &known.map(|role| role.offered.clone()).unwrap_or_default();
-        let mut void: BTreeSet<OfferId> = BTreeSet::new();
+        let mut void: SortedSet<OfferId> = SortedSet::new();
         for offer in self.cluster.offers() {
             if offer.role.is_within(role) && !quota.limits.allow(&has) {
                 has -= &offer.resources;
@@ -166,7 +166,7 @@ impl MasterProcess {
     /// Sets weights after the registry has stored them.
     pub(crate) fn update_weights(&mut self, weights: Weights, done: Done, ctx: &mut Context<Self>) {
         let thousandths = weights.iter().map(|(role, weight)| (role.clone(), weight.thousandths()));
-        let operation = Operation::SetWeights(thousandths.collect_map());
+        let operation = Operation::SetWeights(thousandths.collect::<SortedMap<_, _>>());
         self.store(operation, done, ctx, move |this, _| {
             tracing::debug!(?weights, "weights updated");
             this.options.weights.extend(weights.iter().cloned());

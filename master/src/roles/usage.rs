@@ -1,7 +1,5 @@
 //! Counts the resources that tasks hold in roles with rules. Job queues count their own tasks.
 
-use std::collections::BTreeMap;
-
 use api::authority::owner_of;
 use api::master::GetRoleUsage;
 use api::role_rules::RulesByRole;
@@ -9,6 +7,7 @@ use api::usage::{DAY_MS, Usage, Used, by_day};
 use api::work::SERVER_LABEL;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
+use small_code::SortedMap;
 use types::{FrameworkId, Role, Task, TaskId};
 
 use crate::cluster::Framework;
@@ -109,7 +108,7 @@ impl Handler<GetRoleUsage> for MasterProcess {
         let (client, day) = (self.requester(ctx), message.since_ms / DAY_MS);
         let (stored, unstored) =
             (self.registrar.registry().usage(), self.unstored_usage(unix_ms()));
-        let mut sums: BTreeMap<(&Role, &str), Used> = BTreeMap::new();
+        let mut sums: SortedMap<(&Role, &str), Used> = SortedMap::new();
         for (role, user, used) in stored.since(day).chain(unstored.since(day)) {
             *sums.entry((role, user)).or_default() += used;
         }

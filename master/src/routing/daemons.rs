@@ -1,15 +1,16 @@
 //! Ports of the cluster's own daemons, which services must not take while a daemon is down. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use api::services::PortUser;
+use small_code::SortedMap;
 
 /// TCP ports of masters, agents, forwarders and schedulers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Daemons {
     /// For each port, the kind of its first daemon, and the machines of all its daemons.
-    ports: BTreeMap<u16, (PortUser, BTreeSet<IpAddr>)>,
+    ports: SortedMap<u16, (PortUser, BTreeSet<IpAddr>)>,
 }
 
 /// Returns one address for all loopback addresses, which belong to the same machine.
@@ -56,7 +57,7 @@ impl Daemons {
     }
 
     /// Returns the kind of daemon for each port.
-    pub(super) fn users(&self) -> BTreeMap<u16, PortUser> {
+    pub(super) fn users(&self) -> SortedMap<u16, PortUser> {
         let ports = self.ports.iter();
         ports.map(|(port, (user, _))| (*port, *user)).collect()
     }

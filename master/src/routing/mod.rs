@@ -9,7 +9,7 @@
 mod daemons;
 mod ports;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use api::services::{
 };
 use libproc::env::Instant;
 use libproc::prelude::*;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedMap, SortedSet};
 use types::{AgentId, FrameworkId, FrameworkInfo, Role};
 
 use crate::cluster::{ServiceChanges, ServiceMembers, ServiceRecord, Services};
@@ -57,9 +57,9 @@ pub(crate) struct Routing {
     described: BTreeSet<FrameworkId>,
     ports: Ports,
     /// Latest reports of agents.
-    reports: BTreeMap<AgentId, Report>,
+    reports: SortedMap<AgentId, Report>,
     /// Instances of services when the routes were last computed.
-    members: BTreeMap<FrameworkId, ServiceMembers>,
+    members: SortedMap<FrameworkId, ServiceMembers>,
     /// True if services or forwarders have changed, or unreachable tasks have ended.
     is_outdated: bool,
     /// True while changes are collected.
@@ -245,7 +245,7 @@ impl MasterProcess {
         let changed = changes.changed.iter().map(ServiceRecord::routed);
         let services: Vec<Service> = changed.chain(removed).collect();
         let ended = services.iter().filter(|it| it.info.is_empty());
-        let ended = ended.map(|it| it.number).collect_set();
+        let ended = ended.map(|it| it.number).collect::<SortedSet<_>>();
         let backends = sent.backends().iter();
         let changes = Changes {
             services,
@@ -427,7 +427,7 @@ impl MasterProcess {
 
     /// Returns the routes that follow from the services and tasks.
     fn current_routes(&self) -> Routes {
-        let mut numbers: BTreeMap<&FrameworkId, BTreeMap<&str, u16>> = BTreeMap::new();
+        let mut numbers: SortedMap<&FrameworkId, SortedMap<&str, u16>> = SortedMap::new();
         for ServiceRecord { service, .. } in self.routing.services.iter() {
             let of_framework = numbers.entry(&service.framework_id).or_default();
             of_framework.insert(&service.info.id, service.number);
@@ -457,7 +457,7 @@ impl MasterProcess {
     /// these tasks, even if the master does not.
     fn last_backends(&self, backends: &[Backend]) -> Vec<Backend> {
         let services = self.routing.services.iter();
-        let mut unserved = services.map(|it| it.service.number).collect_set();
+        let mut unserved = services.map(|it| it.service.number).collect::<SortedSet<_>>();
         for backend in backends {
             unserved.remove(&backend.service);
         }

@@ -1,6 +1,6 @@
 //! Ports that services cannot publish: tells schedulers about them, so that they refuse an app before they store it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use api::services::{PortOfMachines, TakenPorts, Terms};
 use libproc::Answer;
 use libproc::env::{Instant, unix_ms};
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap};
 use types::{FrameworkId, Role};
 
 use super::daemons::Daemons;
@@ -34,7 +34,7 @@ pub(super) struct Ports {
     version: u64,
     /// Published TCP ports that a daemon needs, too. The service had the port first, or from an earlier version.
     contested: BTreeSet<u16>,
-    watchers: BTreeMap<FrameworkId, Watcher>,
+    watchers: SortedMap<FrameworkId, Watcher>,
 }
 
 struct Watcher {

@@ -9,7 +9,7 @@ use api::master::{
 };
 use api::master::{SetRequests, Suppress, Teardown, ToExecutor, Wait};
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{AgentId, FrameworkId, KillPolicy, MAX_DATA_BYTES, TaskId};
 
 use crate::audit::Change;

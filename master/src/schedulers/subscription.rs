@@ -8,7 +8,7 @@ use api::scheduler::{self, RejectionCause};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use mesos_api::convert::min_allocatable;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 use types::{FrameworkId, FrameworkInfo, InvalidInfo, Role};
 
 use crate::audit;
@@ -373,7 +373,7 @@ impl MasterProcess {
         };
         let waiting = framework.tasks().map(|entry| &entry.task);
         let waiting = waiting.filter(|task| task.status_update_id.is_some());
-        let agents = waiting.map(|task| &task.agent_id).collect_set();
+        let agents = waiting.map(|task| &task.agent_id).collect::<SortedSet<_>>();
         for agent in agents.into_iter().filter_map(|id| self.cluster.agent(id)) {
             if agent.connected {
                 let framework_id = id.clone();

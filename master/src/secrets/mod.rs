@@ -7,7 +7,7 @@ mod keys;
 pub(crate) mod loans;
 mod messages;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use api::access::{Object, Permission};
@@ -17,6 +17,7 @@ use api::programs::program_of_secret;
 use api::secrets::{InvalidSecretName, MAX_SECRET_BYTES, SecretName, SecretValue, SecretValues};
 use libproc::env::unix_ms;
 use mesos_api::convert::UsedSecrets;
+use small_code::SortedMap;
 use types::{Role, Task, TaskId};
 
 use crate::cluster::{ClusterState, Framework};
@@ -235,7 +236,7 @@ impl<'a> Secrets<'a> {
         if secrets.is_empty() {
             self.storage.keys()?; // explains why there are none
         }
-        let mut users: BTreeMap<String, Vec<TaskId>> = BTreeMap::new();
+        let mut users: SortedMap<String, Vec<TaskId>> = SortedMap::new();
         let frameworks = self.cluster.frameworks().filter(|_| !secrets.is_empty());
         let tasks = frameworks.flat_map(|framework| {
             let tasks = framework.tasks();

@@ -3,13 +3,11 @@
 //! The framework of a stopped task receives TASK_KILLED with the reason `CONTAINER_PREEMPTED`, and can start it again
 //! elsewhere.
 
-use std::collections::BTreeMap;
-
 use allocator::{Command, Stop, TaskEntry};
 use api::agent::TaskOf;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{ACCOUNT_LABEL, FrameworkId, GANG_LABEL, Priority, Reason, Task, TaskId};
 use types::{AgentId, TaskState, TaskStatus};
 
@@ -20,7 +18,7 @@ use crate::schedulers::from_scheduler::KilledBy;
 
 /// Tasks that are being stopped, with the reasons for their frameworks.
 #[derive(Debug, Default)]
-pub(crate) struct Preemptions(BTreeMap<TaskOf, (Reason, String)>);
+pub(crate) struct Preemptions(SortedMap<TaskOf, (Reason, String)>);
 
 impl Preemptions {
     /// Adds the reason to the status of a task that was stopped.
@@ -103,7 +101,7 @@ impl MasterProcess {
             let is_own = offer.request.as_ref().is_some_and(|it| it.request == request);
             offers.contains(&offer.framework_id) && !(is_own && offer.framework_id == framework)
         });
-        let open = open.map(|offer| offer.id.clone()).collect_set();
+        let open = open.map(|offer| offer.id.clone()).collect::<SortedSet<_>>();
         self.rescind(&open, ctx);
         let name = self.cluster.framework(&framework).map(|it| &it.info.name);
         let owner = name.filter(|name| **name != request).map(|name| format!(" of {name}"));

@@ -3,7 +3,7 @@
 //! The replicated log is on the same disk. So one thread writes all files, flushes them in small steps, and leaves
 //! space free. A file gets the name of its digest only after it is checked and flushed.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use api::uploads::{Hasher, PIECE_BYTES, UploadRefusal, format_size};
 use bytes::Bytes;
+use small_code::SortedMap;
 use tokio::sync::oneshot;
 use types::UploadDigest;
 
@@ -65,7 +66,7 @@ impl Worker {
 /// Where the files are kept.
 #[derive(Debug)]
 enum Storage {
-    Memory(Mutex<BTreeMap<UploadDigest, Bytes>>),
+    Memory(Mutex<SortedMap<UploadDigest, Bytes>>),
     Directory(Directory),
 }
 

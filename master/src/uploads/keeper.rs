@@ -1,7 +1,7 @@
 //! The keeper of a master's uploads. It runs whether the master leads or not: it serves the files, reports them to the
 //! leader, and copies and deletes what the leader orders.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use api::master::ReportUploads;
@@ -11,6 +11,7 @@ use election::Detector;
 use libproc::env::Instant;
 use libproc::prelude::*;
 use rand::Rng as _;
+use small_code::{SortedMap, SortedSet};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout_at};
 use types::UploadDigest;
@@ -43,8 +44,8 @@ pub(crate) fn start(node: &Node, files: &Files, detector: Detector, owner: &Upid
         pid,
         key,
         copies: JoinSet::new(),
-        copying: BTreeSet::new(),
-        failed: BTreeMap::new(),
+        copying: SortedSet::new(),
+        failed: SortedMap::new(),
     };
     let ended = node.exit_of(owner);
     drop(tokio::spawn(async move {
@@ -111,9 +112,9 @@ struct Follower {
     pid: Pid<Keeping>,
     key: KeeperKey,
     copies: JoinSet<(UploadDigest, Result<(), String>)>,
-    copying: BTreeSet<UploadDigest>,
+    copying: SortedSet<UploadDigest>,
     /// Copies that have failed, with the reason and the time.
-    failed: BTreeMap<UploadDigest, (String, Instant)>,
+    failed: SortedMap<UploadDigest, (String, Instant)>,
 }
 
 impl Follower {

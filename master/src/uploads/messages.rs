@@ -1,7 +1,5 @@
 //! Messages of clients, schedulers, agents and keepers about uploads.
 
-use std::collections::BTreeMap;
-
 use api::access::{Object, Permission};
 use api::authority::{NotAllowed, Requester};
 use api::master::{FetchUpload, FindUploads, GetUploads, LocateUpload, RemoveUpload};
@@ -9,7 +7,7 @@ use api::master::{ReportUploads, SendUpload, SetUploads};
 use api::uploads::{KeeperOrders, Location, MAX_UPLOADS, Progress};
 use api::uploads::{UploadList, UploadRefusal, UploadSummary};
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{Role, UploadDigest};
 
 use super::replication::Step;
@@ -172,9 +170,9 @@ impl MasterProcess {
     }
 
     /// Returns the names of the frameworks that need each upload. Those that the viewer may not see are not named.
-    fn upload_users(&self, viewer: &Requester) -> BTreeMap<UploadKey, Vec<String>> {
-        let users = users(self.catalog(), &self.cluster).collect_set();
-        let mut names: BTreeMap<UploadKey, Vec<String>> = BTreeMap::new();
+    fn upload_users(&self, viewer: &Requester) -> SortedMap<UploadKey, Vec<String>> {
+        let users = users(self.catalog(), &self.cluster).collect::<SortedSet<_>>();
+        let mut names: SortedMap<UploadKey, Vec<String>> = SortedMap::new();
         for (key, id) in users {
             let shown = self.cluster.framework(id);
             let shown = shown.filter(|_| self.shows(viewer, id));
@@ -332,7 +330,7 @@ impl Handler<SetUploads> for MasterProcess {
         let checked = known.map(drop).ok_or(UploadRefusal::Busy);
         match checked.and_then(|()| check_count(&message.digests)) {
             Ok(()) => {
-                let digests = message.digests.into_iter().collect_set();
+                let digests = message.digests.into_iter().collect::<SortedSet<_>>();
                 let stored = self.change_catalog(CatalogChange::Need(id, digests));
                 ctx.defer(stored, move |_, stored, _| {
                     answer.send(stored.map_err(|_| UploadRefusal::Busy));

@@ -18,14 +18,13 @@ mod retention;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::uploads::{KeeperOrders, Progress, UploadRefusal};
 use libproc::env::unix_ms;
 use libproc::prelude::*;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{FrameworkId, Task};
 
 use crate::audit::Change;
@@ -55,9 +54,9 @@ pub(crate) struct Uploading {
     files: Files,
     replication: Replication,
     /// Running transfers, by number.
-    transfers: BTreeMap<u64, OpenTransfer>,
+    transfers: SortedMap<u64, OpenTransfer>,
     /// Delayed answers to keepers, with the number of the report.
-    reports: BTreeMap<SocketAddr, (u64, KeeperAnswer)>,
+    reports: SortedMap<SocketAddr, (u64, KeeperAnswer)>,
     /// Number of reports so far.
     reported: u64,
     /// True while [`TICK`] is scheduled.
@@ -80,8 +79,8 @@ impl Uploading {
         Uploading {
             files,
             replication: Replication::new(masters, room),
-            transfers: BTreeMap::new(),
-            reports: BTreeMap::new(),
+            transfers: SortedMap::new(),
+            reports: SortedMap::new(),
             reported: 0,
             is_ticking: false,
         }
@@ -143,7 +142,7 @@ impl MasterProcess {
         let frameworks = self.catalog().needs().keys();
         let ended = frameworks.filter(|id| self.cluster.framework(id).is_none());
         for id in ended.cloned().collect::<Vec<_>>() {
-            drop(self.change_catalog(CatalogChange::Need(id, BTreeSet::new())));
+            drop(self.change_catalog(CatalogChange::Need(id, SortedSet::new())));
         }
         let Some(mut needed) = needed(self.catalog(), &self.cluster, self.is_learning()) else {
             return;
@@ -294,5 +293,5 @@ fn users<'a>(
 
 /// Returns the uploads that must not be removed. `is_learning`: agents have not reported their tasks yet.
 fn needed(catalog: &Catalog, cluster: &crate::cluster::ClusterState, is_learning: bool) -> Needed {
-    (!is_learning).then(|| users(catalog, cluster).map(|(key, _)| key).collect_set())
+    (!is_learning).then(|| users(catalog, cluster).map(|(key, _)| key).collect::<SortedSet<_>>())
 }

@@ -4,14 +4,13 @@
 //! A keeper counts as a holder only by its own report. A file is deleted only while no record and no transfer names it,
 //! and from that order on the keeper no longer counts for it. So a confirmed upload is on a majority of the disks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use api::uploads::{KeeperKey, KeeperReport, Keeping, Location, Progress};
 use api::uploads::{MAX_NAME_BYTES, MAX_UPLOAD_BYTES, PIECE_BYTES, UploadInfo, UploadRefusal};
 use libproc::Pid;
+use small_code::{SortedMap, SortedSet};
 use types::UploadDigest;
-use types::small_code::Collect;
 
 use super::retention::{self, Limit, Needed};
 use crate::registry::{Catalog, UploadKey};
@@ -95,8 +94,8 @@ impl Transfer {
 struct Keeper {
     pid: Pid<Keeping>,
     key: KeeperKey,
-    held: BTreeSet<UploadDigest>,
-    failed: BTreeMap<UploadDigest, String>,
+    held: SortedSet<UploadDigest>,
+    failed: SortedMap<UploadDigest, String>,
     reported_ms: u64,
 }
 
@@ -106,12 +105,12 @@ pub(super) struct Replication {
     masters: Masters,
     /// Maximum size of all uploads, in bytes.
     pub(super) room: u64,
-    keepers: BTreeMap<SocketAddr, Keeper>,
-    transfers: BTreeMap<u64, Transfer>,
+    keepers: SortedMap<SocketAddr, Keeper>,
+    transfers: SortedMap<u64, Transfer>,
     /// Number of transfers so far.
     count: u64,
     /// Uploads that this master has removed or given up, during its first [`UNKNOWN_FILES_MS`].
-    removed: BTreeSet<UploadDigest>,
+    removed: SortedSet<UploadDigest>,
     /// Number of locations so far. Spreads the readers over the keepers.
     located: usize,
 }
@@ -121,10 +120,10 @@ impl Replication {
         Replication {
             masters,
             room,
-            keepers: BTreeMap::new(),
-            transfers: BTreeMap::new(),
+            keepers: SortedMap::new(),
+            transfers: SortedMap::new(),
             count: 0,
-            removed: BTreeSet::new(),
+            removed: SortedSet::new(),
             located: 0,
         }
     }
@@ -253,7 +252,8 @@ impl Replication {
         let arriving = self.transfers.values().map(|it| &it.upload);
         let arriving = arriving.filter(|it| catalog.get(it.digest, &it.role).is_none());
         let arriving: Vec<&UploadInfo> = arriving.collect();
-        let needed = || Some(needed()?.into_iter().chain(self.arriving()).collect_set());
+        let needed =
+            || Some(needed()?.into_iter().chain(self.arriving()).collect::<SortedSet<_>>());
         retention::make_room(
             catalog,
             (upload.size, &arriving),
@@ -338,8 +338,8 @@ impl Replication {
         let keeper = Keeper {
             pid: report.keeper,
             key: report.key,
-            held: report.held.into_iter().collect_set(),
-            failed: report.failed.into_iter().collect_map(),
+            held: report.held.into_iter().collect::<SortedSet<_>>(),
+            failed: report.failed.into_iter().collect::<SortedMap<_, _>>(),
             reported_ms: now.steady_ms,
         };
         self.keepers.insert(address, keeper);
@@ -364,7 +364,7 @@ impl Replication {
         let received = self.transfers.values().filter(|it| it.is_received());
         let all = received.map(|transfer| &transfer.upload);
         let all = all.chain(catalog.uploads().map(|record| &record.upload));
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let lacking = all.filter(|it| {
             !keeper.held.contains(&it.digest)
                 && !keeper.failed.contains_key(&it.digest)
@@ -385,7 +385,7 @@ impl Replication {
         now: Now,
     ) -> Vec<UploadDigest> {
         let recorded = catalog.uploads().map(|record| record.upload.digest);
-        let wanted = recorded.chain(self.arriving().map(|it| it.0)).collect_set();
+        let wanted = recorded.chain(self.arriving().map(|it| it.0)).collect::<SortedSet<_>>();
         let keeper = self.keepers.get(&keeper);
         let surplus = keeper.iter().flat_map(|it| it.held.difference(&wanted));
         let is_due =

@@ -1,10 +1,10 @@
 //! Decides which uploads are removed: after a week without use, or earlier to make room. Pure.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::uploads::{MAX_UPLOADS, UploadInfo, UploadRefusal, format_size};
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 use types::{Quota, ResourceName, Role};
 
 use crate::registry::{Catalog, UploadKey, UploadRecord};
@@ -24,7 +24,7 @@ const LARGEST: usize = 3;
 pub(super) const ROLE_UPLOADS_MAX: usize = MAX_UPLOADS / 2;
 
 /// Uploads that frameworks list, or that tasks name. `None`: unknown, because agents have not reported their tasks yet.
-pub(super) type Needed = Option<BTreeSet<UploadKey>>;
+pub(super) type Needed = Option<SortedSet<UploadKey>>;
 
 /// The room for the uploads of a first-level role and those below it. It is as large as the role's limit of disk space,
 /// and is not shared with its tasks: a role whose volumes reach the limit can still deploy.
@@ -87,7 +87,7 @@ pub(super) fn make_room(
     now_ms: u64,
 ) -> Result<Vec<UploadKey>, UploadRefusal> {
     let needed = LazyCell::new(needed);
-    let mut removed = BTreeSet::new();
+    let mut removed = SortedSet::new();
     // Removes uploads of `within`, or of all roles, until the new one fits. Returns false if that is not enough.
     let mut fit = |within: Option<&Role>, bytes_max: u64, count_max: usize| {
         let counts = |upload: &UploadInfo| within.is_none_or(|role| upload.role.is_within(role));
@@ -121,7 +121,7 @@ pub(super) fn make_room(
 }
 
 fn largest(catalog: &Catalog) -> Vec<(Role, u64)> {
-    let mut sizes: BTreeMap<Role, u64> = BTreeMap::new();
+    let mut sizes: SortedMap<Role, u64> = SortedMap::new();
     for UploadRecord { upload, .. } in catalog.uploads() {
         *sizes.entry(upload.role.clone()).or_default() += upload.size;
     }

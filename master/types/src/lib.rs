@@ -68,8 +68,6 @@ mod role;
 mod scalar;
 mod set;
 mod shared_list;
-#[doc(hidden)] // for the crates of this workspace
-pub mod small_code;
 mod state;
 mod status;
 mod task;

@@ -10,11 +10,12 @@
 //! dots counts only in its own group and role.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
 use networks::ServiceRange;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 /// Last part of complete names, such as `web.shop.tepui`.
 pub(super) const DOMAIN: &str = "tepui";
@@ -181,7 +182,7 @@ impl Directory {
             }
         }
         ranked.sort_by_key(|(rank, _)| *rank);
-        let mut lines: BTreeMap<u16, Vec<String>> = BTreeMap::new();
+        let mut lines: SortedMap<u16, Vec<String>> = SortedMap::new();
         let found = ranked.into_iter().map(|((.., number), name)| (number, name));
         let found = found.filter(|(number, name)| self.resolve(name, viewer) == Some(*number));
         for (number, name) in found.take(NAMES_MAX) {

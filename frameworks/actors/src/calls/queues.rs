@@ -10,10 +10,11 @@ mod pools;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 
 use libproc::{AskError, Upid};
+use small_code::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 use crate::error::SpawnError;
@@ -90,7 +91,7 @@ pub(super) struct Queues<T> {
     next: Ticket,
     calls: HashMap<Ticket, Entry<T>>,
     lanes: HashMap<Upid, Lane>,
-    pools: BTreeMap<PoolId, Pool>,
+    pools: SortedMap<PoolId, Pool>,
     waiting_bytes: usize,
     abandoned: BTreeSet<String>,
     /// Lanes that may be able to continue.
@@ -131,7 +132,7 @@ pub(super) enum State {
 struct Lane {
     address: Upid,
     phase: Phase,
-    waiting: BTreeSet<Ticket>,
+    waiting: SortedSet<Ticket>,
     /// Weight of the calls that are `Sent`.
     sent_bytes: usize,
     /// Numbers of its calls: all, and those that are `Sent` or `Begun`.
@@ -158,7 +159,7 @@ impl<T> Default for Queues<T> {
             next: 0,
             calls: HashMap::new(),
             lanes: HashMap::new(),
-            pools: BTreeMap::new(),
+            pools: SortedMap::new(),
             waiting_bytes: 0,
             abandoned: BTreeSet::new(),
             changed: VecDeque::new(),
@@ -338,7 +339,7 @@ impl<T: Clone> Queues<T> {
         let is_held =
             |entry: &Entry<T>| entry.lane.as_ref().is_some_and(|key| ids.contains(key.id()));
         let held = self.calls.iter().filter(|(_, entry)| is_held(entry));
-        for ticket in BTreeSet::from_iter(held.map(|(ticket, _)| *ticket)) {
+        for ticket in SortedSet::from_iter(held.map(|(ticket, _)| *ticket)) {
             let entry = self.remove(ticket);
             self.actions.extend(
                 entry.map(|entry| Action::Fail(entry.call, SpawnError::Gone(End::Stopped))),
@@ -361,7 +362,7 @@ impl<T: Clone> Queues<T> {
         let lane = self.lanes.entry(route.key.clone()).or_insert_with(|| Lane {
             address: route.address.clone(),
             phase: Phase::Open,
-            waiting: BTreeSet::new(),
+            waiting: SortedSet::new(),
             sent_bytes: 0,
             calls: 0,
             active: 0,
@@ -392,7 +393,7 @@ impl<T: Clone> Queues<T> {
         let add = |sum: &mut usize, amount: usize| {
             *sum = sum.strict_add_signed(sign * amount.cast_signed())
         };
-        let list = |set: &mut BTreeSet<Ticket>| {
+        let list = |set: &mut SortedSet<Ticket>| {
             if sign > 0 { set.insert(ticket) } else { set.remove(&ticket) }
         };
         if entry.state < State::Sent {

@@ -1,6 +1,5 @@
 //! Lifecycle of actors: spawned, placed, running, restarted after failures, ended.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,6 +7,7 @@ use std::time::Duration;
 
 use sdk::placement::Constraint;
 use serde::{Deserialize, Serialize};
+use small_code::SortedSet;
 use types::Resources;
 
 use super::{ACTORS_MAX, Fleet, HostNumber, Impossible, Output};
@@ -74,7 +74,7 @@ pub(super) type Wanted<'a> = (&'a Arc<str>, &'a Resources, &'a [Constraint]);
 pub(super) struct Class {
     pub(super) key: Key,
     pub(super) constraints: Vec<Constraint>,
-    pub(super) waiting: BTreeSet<ActorNumber>,
+    pub(super) waiting: SortedSet<ActorNumber>,
     /// The members, if the actors are a team that has not started. Then all of them wait, or all have reserved room.
     pub(super) team: Option<Range<ActorNumber>>,
     pub(super) count: usize,
@@ -216,7 +216,7 @@ impl Fleet {
         let class = Class {
             key,
             constraints: constraints.to_vec(),
-            waiting: BTreeSet::new(),
+            waiting: SortedSet::new(),
             team,
             count: 0,
             apart_until: None,

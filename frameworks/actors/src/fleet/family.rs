@@ -1,11 +1,11 @@
 //! Actors that were spawned by other actors. They are stopped when their parent ends or restarts, because their
 //! addresses were part of its state.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 
 use super::{ActorNumber, Fleet};
 
@@ -19,8 +19,8 @@ pub(crate) struct Parent {
 
 #[derive(Debug, Default)]
 pub(super) struct Families {
-    children: BTreeMap<ActorNumber, BTreeSet<ActorNumber>>,
-    parents: BTreeMap<ActorNumber, ActorNumber>,
+    children: SortedMap<ActorNumber, SortedSet<ActorNumber>>,
+    parents: SortedMap<ActorNumber, ActorNumber>,
 }
 
 impl Families {

@@ -1,10 +1,10 @@
 //! Assigns waiting actors to hosts: to the host with the fewest actors that has enough resources
 //! and satisfies the constraints.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use sdk::placement::{self, Constraint};
+use small_code::SortedSet;
 use types::Offer;
 
 use super::actor::{Class, ClassNumber, State};
@@ -65,9 +65,9 @@ impl Fleet {
     }
 
     /// Returns the hosts that can run an actor of this class, the emptiest first.
-    fn open_to(&self, number: ClassNumber) -> BTreeSet<(usize, HostNumber)> {
+    fn open_to(&self, number: ClassNumber) -> SortedSet<(usize, HostNumber)> {
         let Some(class) = self.classes.get(&number) else {
-            return BTreeSet::new();
+            return SortedSet::new();
         };
         let open = self.hosts.iter().filter(|(_, host)| {
             let fits = host.free.contains(class.need()) && class.takes(&host.place);

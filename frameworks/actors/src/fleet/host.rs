@@ -1,8 +1,8 @@
 //! A host: a task on an agent that runs actors.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use small_code::{SortedMap, SortedSet};
 use types::{Offer, Resources};
 
 use super::ActorNumber;
@@ -19,9 +19,9 @@ pub(super) struct Host {
     pub(super) phase: Phase,
     /// When its task was launched.
     pub(super) since: Duration,
-    pub(super) actors: BTreeSet<ActorNumber>,
+    pub(super) actors: SortedSet<ActorNumber>,
     /// Stopped actors whose method has not returned, with the resources that they still hold.
-    pub(super) abandoned: BTreeMap<ActorNumber, Resources>,
+    pub(super) abandoned: SortedMap<ActorNumber, Resources>,
     /// When its last actor ended.
     pub(super) idle_since: Duration,
 }
@@ -46,8 +46,8 @@ impl Host {
             total,
             phase: Phase::ToCome,
             since: now,
-            actors: BTreeSet::new(),
-            abandoned: BTreeMap::new(),
+            actors: SortedSet::new(),
+            abandoned: SortedMap::new(),
             idle_since: now,
         }
     }

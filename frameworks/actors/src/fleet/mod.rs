@@ -19,12 +19,12 @@ mod tests;
 mod view;
 mod waits;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::master::AgentSummary;
 use sdk::placement::Constraint;
 use sdk::retry::Retries;
+use small_code::{SortedMap, SortedSet};
 use types::{Offer, Resources, TaskRequest};
 
 pub use actor::{ActorNumber, End, Loss, NoSuchActor};
@@ -116,18 +116,18 @@ pub struct Fleet {
     limits: Limits,
     /// Agents of the cluster. `None` until they are known.
     agents: Option<Vec<AgentSummary>>,
-    hosts: BTreeMap<HostNumber, Host>,
+    hosts: SortedMap<HostNumber, Host>,
     next_host: HostNumber,
-    actors: BTreeMap<ActorNumber, Actor>,
+    actors: SortedMap<ActorNumber, Actor>,
     next_actor: ActorNumber,
     families: family::Families,
     /// Replaces the resources and constraints of all actors. `None`: the program runs on a cluster.
     uniform_need: Option<Resources>,
-    classes: BTreeMap<ClassNumber, Class>,
-    keys: BTreeMap<Key, ClassNumber>,
+    classes: SortedMap<ClassNumber, Class>,
+    keys: SortedMap<Key, ClassNumber>,
     next_class: ClassNumber,
     /// Failed actors, by the time of their restart.
-    resting: BTreeSet<(Duration, ActorNumber)>,
+    resting: SortedSet<(Duration, ActorNumber)>,
     /// Number of consecutive hosts that ended before they registered. `why_not` is the reason of
     /// the last one.
     false_starts: u32,
@@ -139,7 +139,7 @@ pub struct Fleet {
     /// No host is started before this time.
     not_before: Duration,
     /// Actors assigned to registered hosts, to be started there.
-    to_start: BTreeMap<HostNumber, Vec<ActorNumber>>,
+    to_start: SortedMap<HostNumber, Vec<ActorNumber>>,
     outputs: Vec<Output>,
     /// The latest problem that the user has not been told about.
     warning: Option<String>,

@@ -1,7 +1,7 @@
 //! Property test: for any sequence of events, no actor runs twice at the same time and no host
 //! exceeds its resources, and a team starts as a whole. After the last failure, all actors run again.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,7 @@ enum Notification {
 /// The actual state of a host.
 #[derive(Default)]
 struct Actual {
-    running: BTreeSet<ActorNumber>,
+    running: SortedSet<ActorNumber>,
     has_joined: bool,
     /// When it ends by itself.
     ends: Option<Duration>,
@@ -77,9 +77,9 @@ struct Actual {
 struct World {
     fleet: Fleet,
     now: Duration,
-    hosts: BTreeMap<HostNumber, Actual>,
+    hosts: SortedMap<HostNumber, Actual>,
     notifications: VecDeque<Notification>,
-    wanted: BTreeSet<ActorNumber>,
+    wanted: SortedSet<ActorNumber>,
     /// The members of each team that has not started.
     teams: Vec<Range<ActorNumber>>,
 }
@@ -96,9 +96,9 @@ impl World {
         World {
             fleet: Fleet::new(limits),
             now: Duration::ZERO,
-            hosts: BTreeMap::new(),
+            hosts: SortedMap::new(),
             notifications: VecDeque::new(),
-            wanted: BTreeSet::new(),
+            wanted: SortedSet::new(),
             teams: Vec::new(),
         }
     }
@@ -211,7 +211,7 @@ impl World {
         self.notifications.push_back(Notification::Ended(host, actor, why));
     }
 
-    fn running(&self) -> BTreeSet<ActorNumber> {
+    fn running(&self) -> SortedSet<ActorNumber> {
         let hosts = self.hosts.values();
         hosts.flat_map(|host| host.running.clone()).collect()
     }
@@ -224,7 +224,7 @@ impl World {
 
     /// Checks that one step starts or ends all members of a team that has not started, or none.
     fn check_teams(&mut self, outputs: &[Output]) {
-        let (mut started, mut ended) = (BTreeSet::new(), BTreeSet::new());
+        let (mut started, mut ended) = (SortedSet::new(), SortedSet::new());
         for output in outputs {
             match output {
                 Output::Start(_, actors) => started.extend(actors.iter().copied()),

@@ -3,8 +3,9 @@
 //! Actors that are lost several times in a row are divided into groups, each of which gets hosts of its own. This is
 //! repeated until one actor is lost alone. Only then does a loss count as its failure.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use small_code::{SortedMap, SortedSet};
 
 use super::actor::{ActorNumber, Class, ClassNumber, HEALTHY, State};
 use super::host::Host;
@@ -28,7 +29,7 @@ impl Fleet {
         let all = self.hosts.get(&host).map(|host| host.actors.clone());
         let all = all.unwrap_or_default();
         let (mut others, mut starting) = (Vec::new(), Vec::new());
-        let mut suspects: BTreeMap<ClassNumber, Vec<ActorNumber>> = BTreeMap::new();
+        let mut suspects: SortedMap<ClassNumber, Vec<ActorNumber>> = SortedMap::new();
         for number in all.iter().copied() {
             let Some(actor) = self.actors.get_mut(&number) else {
                 continue;
@@ -72,7 +73,7 @@ impl Fleet {
         let apart = Class {
             key: class.key.clone(),
             constraints: class.constraints.clone(),
-            waiting: BTreeSet::new(),
+            waiting: SortedSet::new(),
             team: None,
             count: group.len(),
             apart_until: Some(now + HEALTHY + self.limits.retries.longest),
@@ -118,7 +119,7 @@ impl Fleet {
         };
         let late = self.classes.iter().filter(|(_, class)| is_late(class));
         let late = late.max_by_key(|(_, class)| class.apart_until.is_some());
-        let mut sharing = BTreeSet::from_iter(late.map(|(number, _)| *number));
+        let mut sharing = SortedSet::from_iter(late.map(|(number, _)| *number));
         if !sharing.is_empty() {
             let placed = self.hosts.values().filter_map(|host| host.actors.first());
             sharing.extend(placed.filter_map(|it| Some(self.actors.get(it)?.class)));

@@ -4,11 +4,11 @@
 //! and takes room only when there is enough for all members. So two teams cannot each hold a part of what they need.
 //! Its members are started when all of their hosts have registered. From then on they are ordinary actors.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sdk::placement::Constraint;
+use small_code::SortedSet;
 use types::{Offer, Resources, TaskRequest};
 
 use super::actor::{Class, ClassNumber, State};
@@ -34,7 +34,7 @@ pub(super) struct Site<'a> {
 pub(super) fn distribute(sites: &[Site<'_>], siblings: &mut Siblings, count: u32) -> Vec<u32> {
     let mut shares = vec![0; sites.len()];
     let with_room = (0..sites.len()).filter(|index| sites[*index].capacity > 0);
-    let mut open: BTreeSet<_> = with_room.map(|index| (sites[index].crowd, index)).collect();
+    let mut open: SortedSet<_> = with_room.map(|index| (sites[index].crowd, index)).collect();
     for _ in 0..count {
         let mut allowed = open.iter().copied();
         let Some((crowd, index)) = allowed.find(|(_, index)| siblings.allow(sites[*index].place))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use types::{AgentId, Resources};
 
 use super::actor::State;
@@ -126,7 +127,7 @@ impl Fleet {
     /// Returns up to `most` actors, starting with number `from`.
     pub fn list(&self, from: ActorNumber, most: usize) -> Vec<ActorView> {
         let actors = self.actors.range(from..).take(most);
-        let mut classes = BTreeMap::new();
+        let mut classes = SortedMap::new();
         let view = |(number, actor): (&ActorNumber, &super::actor::Actor)| ActorView {
             number: *number,
             kind: self.classes.get(&actor.class).map_or("", |class| class.kind()).to_owned(),

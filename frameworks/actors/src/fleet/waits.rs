@@ -1,7 +1,8 @@
 //! Explains to users why actors are not running.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use small_code::SortedMap;
 
 use super::actor::{Class, ClassNumber, State};
 use super::{ActorNumber, Fleet, Impossible};
@@ -53,7 +54,7 @@ impl Fleet {
         actors: impl IntoIterator<Item = ActorNumber>,
         now: Duration,
     ) -> Vec<(ActorNumber, Impossible)> {
-        let mut classes: BTreeMap<ClassNumber, Option<Impossible>> = BTreeMap::new();
+        let mut classes: SortedMap<ClassNumber, Option<Impossible>> = SortedMap::new();
         let mut hopeless = Vec::new();
         for number in actors {
             let Some(actor) = self.actors.get(&number) else {
@@ -77,7 +78,7 @@ impl Fleet {
     pub(super) fn waits_for(
         &self,
         number: ActorNumber,
-        classes: &mut BTreeMap<ClassNumber, String>,
+        classes: &mut SortedMap<ClassNumber, String>,
     ) -> Option<String> {
         let actor = self.actors.get(&number)?;
         match actor.state {

@@ -3,7 +3,7 @@
 //! Each actor gets its own thread, so that a method that blocks delays no other actor. Beyond a limit, new actors
 //! share a thread per CPU, because messages between threads are slower.
 
-use std::collections::{BTreeMap, BTreeSet};
+use small_code::{SortedMap, SortedSet};
 
 use crate::fleet::ActorNumber;
 
@@ -17,7 +17,7 @@ pub(super) type ThreadNumber = usize;
 struct Load {
     is_shared: bool,
     running: usize,
-    stopping: BTreeSet<ActorNumber>,
+    stopping: SortedSet<ActorNumber>,
 }
 
 impl Load {
@@ -31,8 +31,8 @@ impl Load {
 #[derive(Default)]
 pub(super) struct Threads {
     cpus: usize,
-    loads: BTreeMap<ThreadNumber, Load>,
-    actors: BTreeMap<ActorNumber, ThreadNumber>,
+    loads: SortedMap<ThreadNumber, Load>,
+    actors: SortedMap<ActorNumber, ThreadNumber>,
 }
 
 impl Threads {
@@ -85,7 +85,7 @@ impl Threads {
     pub(super) fn take_blocked(
         &mut self,
         is_overdue: impl Fn(&ActorNumber) -> bool,
-    ) -> Vec<(ThreadNumber, BTreeSet<ActorNumber>)> {
+    ) -> Vec<(ThreadNumber, SortedSet<ActorNumber>)> {
         let blocked = self.loads.extract_if(.., |_, load| {
             load.is_stopping() && load.stopping.iter().rev().all(&is_overdue)
         });
@@ -95,6 +95,8 @@ impl Threads {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     /// Returns the threads of new actors. A new thread gets the number of its first actor.

@@ -1,6 +1,5 @@
 //! Starts and stops actors on the threads of a host, and abandons those that a method keeps from stopping.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use libproc::__private::{abandon_worker, add_dedicated_worker};
 use libproc::Local;
 use libproc::prelude::*;
+use small_code::SortedMap;
 
 use super::Host;
 use super::threads::{ThreadNumber, Threads};
@@ -29,12 +29,12 @@ const SWEEP: Duration = Duration::from_millis(200);
 pub(super) struct Workers {
     kinds: Kinds,
     threads: Threads,
-    by_thread: BTreeMap<ThreadNumber, (Local<Worker>, Arc<OnceLock<OsThread>>)>,
-    ids: BTreeMap<ActorNumber, String>,
+    by_thread: SortedMap<ThreadNumber, (Local<Worker>, Arc<OnceLock<OsThread>>)>,
+    ids: SortedMap<ActorNumber, String>,
     /// Actors that were stopped more than [`RETURN`] ago. The flag is set when their thread has received the request.
-    late: BTreeMap<ActorNumber, Arc<AtomicBool>>,
+    late: SortedMap<ActorNumber, Arc<AtomicBool>>,
     /// The threads of abandoned actors, until their methods return.
-    abandoned: BTreeMap<ActorNumber, OsThread>,
+    abandoned: SortedMap<ActorNumber, OsThread>,
 }
 
 impl Workers {
@@ -45,7 +45,7 @@ impl Workers {
     /// Distributes actors over the threads, which report the results to the host.
     pub(super) fn start(&mut self, actors: Vec<Recipe>, ctx: &mut Context<Host>) {
         let is_shared = self.threads.must_share(actors.len());
-        let mut parts: BTreeMap<ThreadNumber, Vec<Recipe>> = BTreeMap::new();
+        let mut parts: SortedMap<ThreadNumber, Vec<Recipe>> = SortedMap::new();
         for recipe in actors {
             let Some(thread) = self.threads.choose(is_shared).or_else(|| self.add_thread(ctx))
             else {

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use sdk::uploads::{Content, MAX_UPLOAD_BYTES};
+use small_code::SortedSet;
 use tar::{Builder, Header, HeaderMode};
 
 use super::PREFIX;
@@ -73,7 +74,7 @@ impl Tree {
         self.size += BLOCK;
         if metadata.is_dir() {
             let names = fs::read_dir(&source).map_err(failed)?.map(|it| Ok(it?.file_name()));
-            let names: BTreeSet<_> = names.collect::<io::Result<_>>().map_err(failed)?;
+            let names: SortedSet<_> = names.collect::<io::Result<_>>().map_err(failed)?;
             return names.iter().try_for_each(|name| self.add(&path.join(name)));
         }
         if !metadata.is_file() {

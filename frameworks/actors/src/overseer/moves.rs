@@ -1,10 +1,10 @@
 //! Redirects the former addresses of actors that were restarted on another host, on all nodes of the program.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 
 use super::{Found, Overseer};
 use crate::error::SpawnError;
@@ -22,9 +22,9 @@ const AGAIN: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct Moves {
     /// Addresses of all hosts that have ever registered.
-    hosts: BTreeSet<SocketAddr>,
-    latest: BTreeMap<ActorNumber, SocketAddr>,
-    moved: BTreeMap<ActorNumber, Move>,
+    hosts: SortedSet<SocketAddr>,
+    latest: SortedMap<ActorNumber, SocketAddr>,
+    moved: SortedMap<ActorNumber, Move>,
 }
 
 impl Moves {

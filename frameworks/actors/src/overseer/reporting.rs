@@ -1,8 +1,7 @@
 //! Passes the output of hosts and the losses of actors to the terminal.
 
-use std::collections::BTreeMap;
-
 use libproc::prelude::*;
+use small_code::SortedMap;
 
 use super::Overseer;
 use crate::fleet::{ActorNumber, HostNumber, Loss, Output};
@@ -71,7 +70,7 @@ pub(super) fn names<'a>(mut actors: impl Iterator<Item = (&'a str, ActorNumber)>
 
 /// Describes lost actors. Those with the same reason, such as the loss of their host, share a notice.
 fn notices(outputs: &[Output]) -> Vec<String> {
-    let mut groups: BTreeMap<(&str, bool), Vec<&Loss>> = BTreeMap::new();
+    let mut groups: SortedMap<(&str, bool), Vec<&Loss>> = SortedMap::new();
     for output in outputs {
         if let Output::Lost(loss) = output {
             groups.entry((&loss.why, loss.is_final)).or_default().push(loss);

@@ -1,10 +1,10 @@
 //! Stops actors once they have completed the calls that were told to them before, by any node of the run.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 
 use super::Overseer;
 use crate::fleet::{ActorNumber, HostNumber};
@@ -18,9 +18,9 @@ const ANSWER: Duration = Duration::from_secs(3);
 
 /// Actors that are to be stopped.
 struct Stopping {
-    actors: BTreeMap<String, ActorNumber>,
+    actors: SortedMap<String, ActorNumber>,
     /// The number of calls that each host had told at first. `None` stands for the node of `main`.
-    told: BTreeMap<Option<HostNumber>, u64>,
+    told: SortedMap<Option<HostNumber>, u64>,
     grace: Grace,
 }
 
@@ -33,7 +33,7 @@ impl Overseer {
             ctx.after(GATHER, |this, ctx| {
                 let actors = std::mem::take(&mut this.to_stop);
                 this.stop_finished(
-                    Stopping { actors, told: BTreeMap::new(), grace: Grace::new() },
+                    Stopping { actors, told: SortedMap::new(), grace: Grace::new() },
                     ctx,
                 );
             });
@@ -56,7 +56,7 @@ impl Overseer {
                 .iter()
                 .zip(answers)
                 .filter_map(|((host, _), it)| Some((Some(*host), it.ok()?)));
-            let (mut busy, mut is_transferring) = (BTreeSet::new(), false);
+            let (mut busy, mut is_transferring) = (SortedSet::new(), false);
             for (node, (actors, progress)) in answers.chain([(None, own)]) {
                 stopping.told.entry(node).or_insert(progress.sent);
                 is_transferring |= progress.is_transferring && !actors.is_empty();

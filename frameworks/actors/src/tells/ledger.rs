@@ -1,9 +1,8 @@
 //! Counts the told calls of a node that are unconfirmed or have failed. Pure.
 
-use std::collections::BTreeMap;
-
 use libproc::AskError;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 use crate::error::SpawnError;
 
@@ -23,9 +22,9 @@ pub(crate) struct Progress {
 pub(crate) struct Ledger {
     sent: u64,
     /// The methods of the calls without an outcome, by actor and number.
-    open: BTreeMap<String, BTreeMap<u64, &'static str>>,
+    open: SortedMap<String, SortedMap<u64, &'static str>>,
     /// Numbers of failures that have not been reported, by method.
-    failed: BTreeMap<Cause, BTreeMap<&'static str, u64>>,
+    failed: SortedMap<Cause, SortedMap<&'static str, u64>>,
 }
 
 /// Failures with the same cause share a notice.

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use crate::job::{Outcome, Past};
 use crate::schedule::timestamp;

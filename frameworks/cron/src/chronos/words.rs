@@ -8,7 +8,7 @@ use sdk::placement::{CONSTRAINTS_MAX, Constraint};
 use sdk::server::{Field, FieldError, Form};
 use sdk::{BRIDGE, Volume};
 use serde_json::{Map, Value, json};
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{Resource, ResourceName, Resources, Scalar, Uri};
 
 use super::extension::{self, Extension};

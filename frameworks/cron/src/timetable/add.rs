@@ -1,13 +1,12 @@
 //! Adding, changing and removing jobs. Invalid jobs are rejected before anything changes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sdk::Calls;
 use sdk::placement::Impossible;
 use sdk::server::Action;
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 
 use super::{Timetable, job_name, past_name, progress_name};
 use crate::crontab;
@@ -103,7 +102,7 @@ impl Timetable {
     ) -> Result<(), Refused> {
         let set = |spec: &Spec| Action::change("set_schedule", &spec.name);
         calls.audit(specs.iter().map(set));
-        let mut names = BTreeSet::new();
+        let mut names = SortedSet::new();
         let is_new = |spec: &&Spec| !self.jobs.contains_key(spec.name.as_str());
         let count = self.jobs.len() + specs.iter().filter(is_new).count();
         if count > self.limits.jobs_max.max(self.jobs.len()) {
@@ -213,7 +212,7 @@ impl Timetable {
             return;
         };
         let (mut spec, mut progress) = ((*job.spec).clone(), job.progress.clone());
-        let mut parents = spec.parents().iter().cloned().collect_set();
+        let mut parents = spec.parents().iter().cloned().collect::<SortedSet<_>>();
         parents.remove(&*gone.name);
         progress.parents.remove(&*gone.name);
         parents.extend(gone.spec.parents().iter().cloned());
@@ -283,7 +282,7 @@ impl Timetable {
     /// Checks that all parents of a job exist, and that none runs after the job.
     fn check_parents(&self, spec: &Spec) -> Result<(), Refused> {
         // For each job that was reached, the one that it was reached from.
-        let mut from: BTreeMap<&str, &str> = BTreeMap::new();
+        let mut from: SortedMap<&str, &str> = SortedMap::new();
         let mut next: Vec<(&str, &str)> = Vec::new();
         let name = spec.name.as_str();
         next.extend(spec.parents().iter().map(|parent| (parent.as_str(), name)));

@@ -24,12 +24,12 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::master::AgentSummary;
 use jobs::queue::Queue;
 use sdk::{Calls, FailedTask, Framework, Kept, Subscribed, TaskUpdate};
+use small_code::{SortedMap, SortedSet};
 use types::{Offer, OfferId, TaskRequest};
 
 use crate::due::Due;
@@ -82,16 +82,16 @@ pub struct Timetable {
     limits: Limits,
     /// The queue that runs everything that is due.
     pub(crate) queue: Queue<Due>,
-    jobs: BTreeMap<Name, Job>,
+    jobs: SortedMap<Name, Job>,
     /// For each job, those that run after it.
-    children: BTreeMap<Name, BTreeSet<Name>>,
+    children: SortedMap<Name, SortedSet<Name>>,
     /// Minimum stamp of new jobs. Removed jobs had lower ones, so that a job with the name of a
     /// removed one reuses no task id.
     floor: u64,
     /// Next time of each job, in milliseconds since 1970. Outdated entries are skipped.
-    due: BTreeSet<(u64, Name)>,
+    due: SortedSet<(u64, Name)>,
     /// When waiting runs become too late, by the steady clock. Outdated entries are skipped.
-    late: BTreeSet<(u64, Name, u64)>,
+    late: SortedSet<(u64, Name, u64)>,
     /// An offer that is kept for a run that is due within moments.
     held: Option<Offer>,
     alarm: Alarm,

@@ -1,11 +1,11 @@
 //! The stored state of a timetable. Jobs have the [format](TaskSpec::format) of their task. The rest is the same in all
 //! releases.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use sdk::{Calls, Kept, TaskSpec};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap};
 
 use super::Timetable;
 use crate::due::Record;
@@ -40,7 +40,7 @@ impl Timetable {
         calls: &mut Calls,
     ) -> Result<(), state::Error> {
         self.floor = kept.take("floor")?.unwrap_or(0);
-        let mut progress = kept.take_all("progress/")?.into_iter().collect_map();
+        let mut progress = kept.take_all("progress/")?.into_iter().collect::<SortedMap<_, _>>();
         for (_, spec) in kept.take_all_up_to::<Arc<Spec>, { TaskSpec::FORMAT }>("job/")? {
             let progress = progress.remove(&progress_name(&spec.name));
             let job = Job::new(spec, progress.unwrap_or_default(), calls.now_ms());
@@ -74,7 +74,7 @@ impl Timetable {
 }
 
 /// Returns the job of a variable `KIND/NAME/STAMP`, and the stamp.
-fn of_job<'a>(variable: &str, jobs: &'a mut BTreeMap<Name, Job>) -> Option<(&'a mut Job, u64)> {
+fn of_job<'a>(variable: &str, jobs: &'a mut SortedMap<Name, Job>) -> Option<(&'a mut Job, u64)> {
     let mut parts = variable.split('/').skip(1);
     let (name, stamp) = (parts.next()?, parts.next()?);
     Some((jobs.get_mut(name)?, stamp.parse().ok()?))

@@ -9,7 +9,7 @@ use services::app::Variable;
 use services::path::PathId;
 use services::scheduler::{AppVolume, Unused};
 use services::view::AppView;
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 /// The apps and volumes of a program. All are missing if it was never deployed.
 #[non_exhaustive]

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use api::master::{AgentHoldings, AgentSummary};
 use entities::ReplicaOptions;
 use services::scheduler::AppVolume;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedSet};
 use types::{AgentId, Role};
 
 use super::apps::Apps;
@@ -105,7 +105,7 @@ impl Apps {
 #[derive(Debug, Default)]
 pub(super) struct EarlierVolumes {
     /// Agents that were connected. Others may have any volume.
-    agents: BTreeSet<AgentId>,
+    agents: SortedSet<AgentId>,
     ids: BTreeSet<String>,
 }
 
@@ -117,7 +117,7 @@ impl EarlierVolumes {
         let held = holdings.iter().flat_map(|agent| &agent.holdings);
         let ids = held.filter_map(|it| it.holding.volume()?.persistence_id());
         EarlierVolumes {
-            agents: connected.map(|it| it.agent_id.clone()).collect_set(),
+            agents: connected.map(|it| it.agent_id.clone()).collect::<SortedSet<_>>(),
             ids: ids.map(str::to_owned).collect_set(),
         }
     }

@@ -1,6 +1,5 @@
 //! Carries out the change of one app of a program: waits for it, explains a failure, and undoes it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -14,6 +13,7 @@ use services::path::PathId;
 use services::protocol::{Deployments, Revert, Show, Undo};
 use services::scheduler::{Deployed, Failure};
 use services::view::AppView;
+use small_code::SortedSet;
 
 use super::program::Program;
 use super::rollout::{BEHIND_TASKS, FAILURES, Rollout, Setback, waits_for_turn};
@@ -61,7 +61,7 @@ impl Site<'_> {
     ) -> Result<Result<AppView, Box<Failed>>> {
         let (since, mut rollout) = (Instant::now(), Rollout::new(change, definition.clone()));
         let app = &definition.id;
-        let (mut printed, mut has_named_tasks) = (BTreeSet::new(), false);
+        let (mut printed, mut has_named_tasks) = (SortedSet::new(), false);
         let (mut next_reading, mut checked) = (CHECKED.0, 0);
         loop {
             let view = self.services.ask_patiently(Show { app: app.clone() }).await?;

@@ -2,7 +2,7 @@
 
 use api::master::{AgentState, AgentSummary};
 use services::app::App;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{AgentProperties, ResourceName, Role, Scalar, Siblings};
 
 /// The two kinds of instances of a program.
@@ -34,7 +34,7 @@ fn suitable<'a>(
 
 /// Returns the number of machines that meet the constraints of an app.
 pub(super) fn machines(app: &App, agents: &[AgentSummary]) -> usize {
-    let names = suitable(app, agents).map(|it| it.hostname.as_str()).collect_set();
+    let names = suitable(app, agents).map(|it| it.hostname.as_str()).collect::<SortedSet<_>>();
     names.len()
 }
 

@@ -13,7 +13,7 @@ use images::manifest::architecture_of;
 use sdk::uploads::Content;
 use services::app::{App, Flaws};
 use services::compose::{Buildable, Project};
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{ARCH, Ability, Constraint, Platform, UploadDigest};
 
 use super::builder::Builder;

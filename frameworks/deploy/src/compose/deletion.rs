@@ -11,7 +11,7 @@ use services::compose::{Deletion, Project, Target, name_file};
 use services::path::PathId;
 use services::protocol::Remove;
 use services::scheduler::{AppVolume, LeftVolumes, Unused};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use super::state::State;
 use super::volumes;
@@ -60,7 +60,7 @@ impl Plan {
         // Without a file, only the services tell which volumes are external.
         let mounted = state.views.iter().flat_map(|it| it.app.externals());
         let external = mounted.filter(|(_, it)| it.must_exist && !deletion.declares(&it.name));
-        let external = external.map(|(_, it)| it.name.as_str()).collect_set();
+        let external = external.map(|(_, it)| it.name.as_str()).collect::<SortedSet<_>>();
         let mut plan = Plan::default();
         for volume in &state.named {
             if volume.label.project.as_ref() != Some(&project.name) {

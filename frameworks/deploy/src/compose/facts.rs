@@ -10,8 +10,8 @@ use services::app::{Flaw, Flaws};
 use services::compose::{Converted, Project, Target};
 use services::request::Inspected;
 use services::scheduler::VolumeOptions;
+use small_code::Collect as _;
 use types::Role;
-use types::small_code::Collect;
 
 use super::built::{self, Building};
 use super::state::{State, role_and_user};

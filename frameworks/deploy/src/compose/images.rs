@@ -12,8 +12,8 @@ use services::app::App;
 use services::compose::Project;
 use services::protocol::List;
 use services::view::{AppView, TaskView};
+use small_code::{Collect as _, SortedSet};
 use types::TaskId;
-use types::small_code::Collect;
 
 use super::state::name_of;
 use super::waiting::Deploying;
@@ -95,7 +95,7 @@ pub async fn warn_about_instances(
                 listed(&paths)
             ));
         }
-        let files = images.iter().flat_map(|it| &it.files).collect_set();
+        let files = images.iter().flat_map(|it| &it.files).collect::<SortedSet<_>>();
         if files.len() > 1 {
             here.note(&format!(
                 "warning: {service}: its instances run {} different images, because the tag has changed: `tepui \

@@ -1,6 +1,5 @@
 //! Adds the targets of inner mounts to the copy of a directory. An agent cannot create them in a read-only mount.
 
-use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,6 +9,7 @@ use anyhow::Result;
 use archives::Packer;
 use services::app::{Container, Volume};
 use services::compose::{Converted, Copied};
+use small_code::SortedMap;
 
 /// What is mounted at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(super) enum Target {
 }
 
 /// Empty entries by their paths in a copy. A directory comes before its entries.
-pub(super) type MountPoints = BTreeMap<PathBuf, Target>;
+pub(super) type MountPoints = SortedMap<PathBuf, Target>;
 
 /// Returns the entries that the copy with this name lacks, wherever it is mounted read-only.
 pub(super) fn missing(name: &str, converted: &Converted) -> MountPoints {

@@ -9,7 +9,7 @@ use services::path::PathId;
 use services::request::{Applied, Existing, Pull, Request};
 use services::scheduler::Impossibles;
 use services::view::AppView;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use super::built::{self, Building};
 use super::facts::{Facts, refuse_warnings};
@@ -89,7 +89,7 @@ pub(super) fn draft(facts: &Facts, options: &UpOptions) -> Result<Draft, Refusal
             || Code::NoSuchService.refusal(format!("--scale={name}: there is no such service"));
         app.ok_or_else(missing)?.instances = *instances;
     }
-    let ids = apps.iter().map(|app| app.id.clone()).collect_set();
+    let ids = apps.iter().map(|app| app.id.clone()).collect::<SortedSet<_>>();
     for app in &mut apps {
         app.user = app.user.take().or_else(|| facts.submitter.clone());
         if options.no_deps {

@@ -1,7 +1,5 @@
 //! `run`: prepares the cluster for a single task of a service.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, Result};
 use api::master::Claim;
 use client::ClusterClient;
@@ -13,6 +11,7 @@ use services::compose::Project;
 use services::protocol::ClaimVolumes;
 use services::request::{Claimed, Pull};
 use services::scheduler::{VolumeOptions, claim_for};
+use small_code::SortedSet;
 use types::Role;
 
 use super::built::Building;
@@ -209,7 +208,7 @@ fn options_to_start(
         UpOptions { user: user.clone(), pull: Some(Pull::Missing), ..UpOptions::default() };
     (options.building, options.no_deps, options.is_for_run) = (Building::Missing, true, true);
     let mut open = Vec::from_iter(needs.into_iter().map(|need| (need, true)));
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     while let Some((need, is_awaited)) = open.pop() {
         let view = state.view(&project.app_of(need.service));
         let starts = match view {
@@ -264,6 +263,8 @@ fn note_ended_needs(here: &dyn Workstation, app: &App, state: &State) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use api::work::Wait;
     use serde_json::json;
 

@@ -7,8 +7,8 @@ use api::master::{GetSecrets, RemoveSecret};
 use api::secrets::SecretName;
 use client::ClusterClient;
 use services::compose::{Converted, StoredFile, is_stored_by, is_stored_in};
+use small_code::{Collect as _, SortedSet};
 use types::Role;
-use types::small_code::Collect;
 
 use crate::Workstation;
 use crate::uploading::store_secret;
@@ -33,7 +33,7 @@ pub(super) async fn missing(
     converted: &Converted,
 ) -> Vec<String> {
     let secrets = converted.apps.iter().flat_map(|app| app.secrets.values());
-    let mut wanted = secrets.map(|secret| secret.source.clone()).collect_set();
+    let mut wanted = secrets.map(|secret| secret.source.clone()).collect::<SortedSet<_>>();
     converted.files.iter().for_each(|file| _ = wanted.remove(&file.name));
     if wanted.is_empty() {
         return Vec::new();

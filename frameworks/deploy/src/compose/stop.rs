@@ -10,7 +10,7 @@ use services::path::PathId;
 use services::protocol::{Deployments, Remove, Restart, RestartAll, Resume, Scale, SetStopTimeout};
 use services::scheduler::LeftVolumes;
 use services::view::AppView;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 
 use super::state::{self, name_of};
 use super::waiting::{Deploying, LOOK, warn_about_absent_needs};
@@ -223,7 +223,8 @@ fn find<'a>(
 
 /// Takes the services on which no other one depends, or all if there are none.
 fn take_unneeded(views: &mut Vec<AppView>) -> Vec<AppView> {
-    let needs = views.iter().flat_map(|view| &view.app.dependencies).cloned().collect_set();
+    let needs =
+        views.iter().flat_map(|view| &view.app.dependencies).cloned().collect::<SortedSet<_>>();
     let unneeded = Vec::from_iter(views.extract_if(.., |view| !needs.contains(&view.app.id)));
     if unneeded.is_empty() { std::mem::take(views) } else { unneeded }
 }
@@ -239,7 +240,7 @@ fn stopped_with_needs(
     for name in chosen {
         open.push(&find(project, views, name, &format!(" {name}"))?.app.id);
     }
-    let mut left = views.iter().map(|view| (&view.app.id, view)).collect_map();
+    let mut left = views.iter().map(|view| (&view.app.id, view)).collect::<SortedMap<_, _>>();
     let mut stopped = Vec::new();
     while let Some(id) = open.pop() {
         let Some(view) = left.remove(id) else { continue };
@@ -264,6 +265,7 @@ fn stopped_with_needs(
 mod tests {
     use api::work::Wait;
     use serde_json::json;
+    use small_code::Collect as _;
 
     use super::super::fixtures::views;
     use super::*;

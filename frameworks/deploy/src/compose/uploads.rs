@@ -1,11 +1,10 @@
 //! The uploads of a project: its built images, and copies of its files.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context as _, Result};
 use api::uploads::format_size;
 use client::ClusterClient;
 use sdk::uploads::{Content, Uploads};
+use small_code::SortedMap;
 use types::{Role, UploadDigest};
 
 use super::facts::Site;
@@ -16,7 +15,7 @@ const LARGE: u64 = 1 << 20;
 
 /// Uploads that are sent once the scheduler has accepted the apps.
 #[derive(Default)]
-pub(super) struct Outgoing(BTreeMap<UploadDigest, Content>);
+pub(super) struct Outgoing(SortedMap<UploadDigest, Content>);
 
 /// Returns the error for a temporary file.
 pub(super) fn temporary_failed() -> String {

@@ -10,6 +10,7 @@ use services::app::App;
 use services::compose::{Project, SERVICE};
 use services::scheduler::{AppVolume, Unused};
 use services::view::AppView;
+use small_code::SortedMap;
 
 use super::state::{State, name_of};
 use crate::{Code, Refusal, Workstation};
@@ -181,7 +182,7 @@ pub(super) fn check(
 
 /// Warns about services that do not run as the users of their images, unless that was chosen.
 pub(super) fn warn<'a>(here: &dyn Workstation, views: impl Iterator<Item = &'a AppView>) {
-    let mut services: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut services: SortedMap<&str, Vec<&str>> = SortedMap::new();
     for view in
         views.filter(|it| !it.app.has_image_user() && !it.app.labels.contains_key(IMAGE_USER))
     {

@@ -14,7 +14,7 @@ use services::compose::{Converted, Project, Target, name_file};
 use services::path::PathId;
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, Preview, VolumeOptions};
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::facts::Facts;
 use super::waiting::LOOK;
@@ -97,7 +97,7 @@ pub(super) fn warn_if_temporary(
 ) {
     let volumes =
         preview.apps.iter().filter_map(|change| change.after.as_ref()).flat_map(App::externals);
-    let names = volumes.map(|(_, volume)| volume.name_for(1)).collect_set();
+    let names = volumes.map(|(_, volume)| volume.name_for(1)).collect::<SortedSet<_>>();
     if names.is_empty() || !agents.iter().any(|agent| here.is_temporary(agent.pid.upid().address()))
     {
         return;

@@ -18,7 +18,7 @@ use services::protocol::{Deployments, List};
 use services::scheduler::Deployed;
 use services::version::Version;
 use services::view::AppView;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use crate::published::{closed, url};
 use crate::{Scheduler, Workstation};
@@ -200,7 +200,7 @@ async fn observe(
 /// Returns one of the `apps` that has been removed, or stopped after the version `own`.
 fn ended<'a>(apps: &'a BTreeSet<String>, views: &[AppView], own: Version) -> Option<&'a String> {
     let intact = views.iter().filter(|it| it.app.instances > 0 || it.version <= own);
-    let intact = intact.map(|it| it.app.id.as_str()).collect_set();
+    let intact = intact.map(|it| it.app.id.as_str()).collect::<SortedSet<_>>();
     apps.iter().find(|id| !intact.contains(id.as_str()))
 }
 
@@ -227,7 +227,7 @@ pub(super) async fn warn_about_absent_needs(
 /// Returns pairs of a running app and a dependency that has to be healthy or complete, but has no instances.
 fn absent_needs<'a>(apps: &[&'a App]) -> Vec<(&'a PathId, &'a PathId)> {
     let running = || apps.iter().filter(|app| app.instances > 0);
-    let ids = running().map(|app| &app.id).collect_set();
+    let ids = running().map(|app| &app.id).collect::<SortedSet<_>>();
     let needs = running().flat_map(|app| app.start_conditions.iter().map(|it| (&app.id, it)));
     let absent = needs.filter(|(_, (need, it))| {
         it.state != AwaitedState::Started && !it.optional && !ids.contains(need)

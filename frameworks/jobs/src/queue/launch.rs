@@ -1,10 +1,11 @@
 //! Launching runs on offers, fairly between users.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use sdk::placement::Fleet;
 use sdk::{Calls, Task};
+use small_code::SortedSet;
 use types::{Offer, Priority, Resources};
 
 use super::pending::{Group, KINDS_MAX};
@@ -128,7 +129,7 @@ impl<O: Origin> Queue<O> {
             false => self.agents.total(),
         };
         let by_share = |user: &str| (self.shares.share_ppm(user, total), user.to_owned());
-        let mut turns: BTreeSet<(u64, String)> = self.pending.users().map(by_share).collect();
+        let mut turns: SortedSet<(u64, String)> = self.pending.users().map(by_share).collect();
         let mut misses = HashSet::new();
         while !is_full(tasks, *bytes)
             && let Some((_, user)) = turns.pop_first()

@@ -55,6 +55,7 @@ use libproc::security::LocalUser;
 use sdk::attempt::take_back;
 use sdk::server::Action;
 use sdk::{BadTaskSpec, Calls, FailedTask, Framework, Kept, NotAllowed, Subscribed, TaskUpdate};
+use small_code::SortedMap;
 use types::{Filters, FrameworkId, Offer, TaskId, TaskRequest};
 
 use self::agents::Agents;
@@ -126,7 +127,7 @@ pub struct Queue<O = Submitted> {
     framework_id: Option<FrameworkId>,
     /// Address of the leading master. `None`: not subscribed yet.
     master: Option<String>,
-    jobs: BTreeMap<JobId, Job<O>>,
+    jobs: SortedMap<JobId, Job<O>>,
     keys: HashMap<String, JobId>,
     apps: BTreeMap<String, App>,
     next: u64,
@@ -139,7 +140,7 @@ pub struct Queue<O = Submitted> {
     usage: Option<Ledger>,
     agents: Agents,
     /// For each job that has not ended, those that depend on it.
-    dependents: BTreeMap<JobId, Vec<JobId>>,
+    dependents: SortedMap<JobId, Vec<JobId>>,
     fleets: Fleets,
     /// Reasons of the last failures of runs that will be retried. Not stored.
     failures: HashMap<RunId, String>,
@@ -167,7 +168,7 @@ impl<O> Default for Queue<O> {
             settings: Settings::default(),
             framework_id: None,
             master: None,
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             keys: HashMap::new(),
             apps: BTreeMap::new(),
             next: 0,
@@ -177,7 +178,7 @@ impl<O> Default for Queue<O> {
             shares: Shares::default(),
             usage: Some(Ledger::default()),
             agents: Agents::default(),
-            dependents: BTreeMap::new(),
+            dependents: SortedMap::new(),
             fleets: Fleets::default(),
             failures: HashMap::new(),
             earlier: VecDeque::new(),

@@ -2,9 +2,10 @@
 //! depends on the number of groups, not on the number of runs.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+use small_code::{SortedMap, SortedSet};
 use types::{Priority, Resources, Role};
 
 use super::ranges::RunSet;
@@ -53,9 +54,9 @@ pub(super) struct Pending {
     ids: HashMap<Kind, KindId>,
     kinds: HashMap<KindId, Waiting>,
     next: KindId,
-    users: BTreeMap<String, BTreeSet<Rank>>,
+    users: SortedMap<String, SortedSet<Rank>>,
     /// Number of groups with each urgency, the most urgent first.
-    urgencies: BTreeMap<Reverse<Priority>, usize>,
+    urgencies: SortedMap<Reverse<Priority>, usize>,
     sizes: Sizes,
     count: u64,
 }
@@ -95,7 +96,7 @@ impl Pending {
     /// Returns the groups of the users in turns. Those of one user are ordered by priority, then by age.
     pub(super) fn in_turns(&self, users: &[&str]) -> impl Iterator<Item = Group> {
         let ranks = users.iter().filter_map(|user| self.users.get(*user));
-        let mut turns: VecDeque<_> = ranks.map(BTreeSet::iter).collect();
+        let mut turns: VecDeque<_> = ranks.map(SortedSet::iter).collect();
         std::iter::from_fn(move || {
             loop {
                 let mut ranks = turns.pop_front()?;

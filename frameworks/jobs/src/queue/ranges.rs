@@ -1,6 +1,6 @@
 //! A set of runs that needs memory for ranges, not for each run of an array.
 
-use std::collections::BTreeMap;
+use small_code::SortedMap;
 
 use crate::ids::{JobId, RunId};
 
@@ -8,7 +8,7 @@ use crate::ids::{JobId, RunId};
 #[derive(Debug, Default)]
 pub(super) struct RunSet {
     /// The first run of each range, and the place after its last run. Ranges neither overlap nor touch.
-    ranges: BTreeMap<RunId, u32>,
+    ranges: SortedMap<RunId, u32>,
     len: usize,
 }
 
@@ -112,6 +112,7 @@ impl RunSet {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeSet;
 
     use proptest::prelude::*;

@@ -1,9 +1,9 @@
 //! Restores a queue from the state store.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sdk::{Calls, Kept};
+use small_code::SortedMap;
 
 use super::share::Amounts;
 use super::usage::Ledger;
@@ -22,7 +22,7 @@ impl Queue {
         }
         self.usage = Some(Ledger::restore(&mut kept)?);
         self.next = kept.take("next")?.unwrap_or(0);
-        let mut jobs = BTreeMap::new();
+        let mut jobs = SortedMap::new();
         for (name, record) in kept.take_all_up_to::<JobRecord, { JobRecord::FORMAT }>("job/")? {
             let Some(id) = number(&name).map(JobId) else {
                 continue;

@@ -3,10 +3,11 @@
 //! The master takes a limited number of requests. If more groups of runs wait, the list has those whose turn it is, and
 //! the [smallest](super::sizes) ones. So runs without room cannot hide one that could start.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::time::Duration;
 
 use sdk::{Calls, TaskSpec, merge_requests};
+use small_code::SortedSet;
 use types::{MAX_REQUESTS, TaskRequest};
 
 use super::pending::Group;
@@ -149,7 +150,7 @@ impl<O: Origin> Queue<O> {
 
     /// Returns jobs that wait for others to end, with the number of their runs.
     fn blocked(&self) -> impl Iterator<Item = (TaskRequest, u64)> {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let first = move |(before, dependents): (&JobId, &Vec<JobId>)| {
             let job = self.jobs.get(dependents.first()?)?;
             let (_, on) = self.open_dependencies(job).find(|(id, _)| id == before)?;

@@ -1,12 +1,11 @@
 //! The resources that each user has in use, which decide whose run starts next.
 
-use std::collections::BTreeMap;
-
+use small_code::SortedMap;
 use types::Resources;
 
 /// The resources that each user has in use.
 #[derive(Debug, Default)]
-pub(super) struct Shares(BTreeMap<String, Amounts>);
+pub(super) struct Shares(SortedMap<String, Amounts>);
 
 /// Amounts of processors in thousandths, of memory in MiB, and of GPUs in thousandths.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

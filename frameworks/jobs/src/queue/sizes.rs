@@ -3,8 +3,7 @@
 //! A group *covers* another one if their role, constraints and urgency are equal, and it needs no more of any resource,
 //! nor more time. While the master finds no room for a group, it has none for those that the group covers.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use small_code::{SortedMap, SortedSet};
 use types::{Priority, ResourceName, Role};
 
 use super::pending::KindId;
@@ -68,7 +67,7 @@ pub(super) enum Readiness {
 
 /// All groups, by class and size.
 #[derive(Debug, Default)]
-pub(super) struct Sizes(BTreeMap<Class, BTreeSet<(Amounts, KindId)>>);
+pub(super) struct Sizes(SortedMap<Class, SortedSet<(Amounts, KindId)>>);
 
 impl Sizes {
     pub(super) fn insert(&mut self, Size(class, amounts): &Size, kind: KindId) {

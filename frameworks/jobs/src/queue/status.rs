@@ -1,8 +1,7 @@
 //! Reports the jobs that have failed recently.
 
-use std::collections::BTreeSet;
-
 use api::work::{Failure, WorkStatus, kind, state};
+use small_code::SortedSet;
 
 use super::Queue;
 use crate::ids::JobId;
@@ -16,7 +15,7 @@ const REPORTED_MS: u64 = 24 * 3_600_000;
 impl Queue {
     /// Returns the recent jobs that have failed, unless a later one of the same name has succeeded.
     pub(super) fn failed_jobs(&self, now_ms: u64) -> Vec<WorkStatus> {
-        let (mut failed, mut succeeded) = (Vec::new(), BTreeSet::new());
+        let (mut failed, mut succeeded) = (Vec::new(), SortedSet::new());
         let recent = self.jobs_before(JobId(u64::MAX)).take(RECENT);
         // The master shows the report to all who see the default role. Those who see `*` see all roles.
         let is_public = |job: &Job| job.spec.role.is_none() || self.settings.role.is_any();

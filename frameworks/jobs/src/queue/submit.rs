@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::role_rules::BrokenRule;
 use sdk::Calls;
 use sdk::server::Action;
+use small_code::SortedSet;
 use types::{Priority, Role};
 
 use super::agents::Impossible;
@@ -237,7 +238,7 @@ impl Queue {
                 Dependency::There(id) => *id,
                 Dependency::Beside(other) => ids[*other],
             });
-            let before: BTreeSet<JobId> = before.collect();
+            let before: SortedSet<JobId> = before.collect();
             ids[place] = self.take_in(spec, origin.clone(), &before, calls);
         }
         let first = Action::work("submit_job", ids[0]).labelled(name);
@@ -346,7 +347,7 @@ impl Queue {
         &mut self,
         spec: Spec,
         origin: Submitted,
-        before: &BTreeSet<JobId>,
+        before: &SortedSet<JobId>,
         calls: &mut Calls,
     ) -> JobId {
         self.next += 1;

@@ -3,12 +3,13 @@
 //! killed.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use sdk::attempt::{Next, Verdict};
 use sdk::placement::{Constraint, Fleet};
 use sdk::{Calls, Task};
+use small_code::SortedSet;
 use types::{Offer, Resources, TaskRequest};
 
 use super::{Origin, Queue};
@@ -122,7 +123,7 @@ impl<O: Origin> Queue<O> {
         let each = job.spec.runs_per_node() as usize;
         // If false, an offer without room for the runs of one machine has none for those of the next.
         let may_fit_later = job.spec.task.has_siblings() || !runs.len().is_multiple_of(each);
-        let (mut fleet, mut agents) = (Fleet::default(), BTreeSet::new());
+        let (mut fleet, mut agents) = (Fleet::default(), SortedSet::new());
         let mut machines: Vec<MachineRuns> = Vec::new();
         for runs in runs.chunks(each) {
             let free = open.iter().enumerate();

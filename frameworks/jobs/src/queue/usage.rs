@@ -1,11 +1,10 @@
 //! The resources that runs have held, summed by day, role and user. The sums do not affect the order of runs.
 
-use std::collections::BTreeMap;
-
 use api::usage::{DAY_MS, by_day};
 use libproc::__private::fnv1a;
 use sdk::{Calls, Kept};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use types::Role;
 
 use super::{Origin, Queue};
@@ -28,11 +27,11 @@ struct Record {
 
 /// The sums of the attempts that have ended.
 #[derive(Debug, Default)]
-pub(super) struct Ledger(BTreeMap<Key, Used>);
+pub(super) struct Ledger(SortedMap<Key, Used>);
 
 impl Ledger {
     pub(super) fn restore(kept: &mut Kept) -> Result<Ledger, state::Error> {
-        let mut sums = BTreeMap::new();
+        let mut sums = SortedMap::new();
         for (_, record) in kept.take_all_up_to::<Record, 1>(PREFIX)? {
             sums.insert(record.key, record.used);
         }
@@ -78,7 +77,7 @@ impl<O: Origin> Queue<O> {
 impl Queue {
     /// Returns what runs have held from the beginning of the day of `since_ms` until now, with those that are running.
     pub fn usage(&self, since_ms: u64, now_ms: u64) -> Vec<Usage> {
-        let mut sums: BTreeMap<(&Role, &str), Used> = BTreeMap::new();
+        let mut sums: SortedMap<(&Role, &str), Used> = SortedMap::new();
         let mut add = |day, role, user, used| {
             if day >= since_ms / DAY_MS {
                 *sums.entry((role, user)).or_default() += used;

@@ -1,11 +1,11 @@
 //! The agents that the master has listed last: their free resources, and which of them are registered.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::master::{AgentState, AgentSummary};
 use sdk::Calls;
+use small_code::SortedMap;
 use types::{AgentId, Offer, Resources};
 
 /// Minimum time for which a list is recent, in milliseconds.
@@ -16,7 +16,7 @@ const RECENT_FACTOR: u64 = 10;
 pub(super) const LISTING: Duration = Duration::from_millis(500);
 
 /// Resources of the launcher's own tasks, by agent.
-pub(super) type OwnUse = BTreeMap<AgentId, Resources>;
+pub(super) type OwnUse = SortedMap<AgentId, Resources>;
 
 /// Whether the sandboxes of an agent can still be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) enum Presence {
 #[derive(Default)]
 pub(super) struct Agents {
     /// `used` omits the launcher's own tasks, which start and end much more often than the list is read.
-    all: BTreeMap<AgentId, AgentSummary>,
+    all: SortedMap<AgentId, AgentSummary>,
     /// Time until which the list is recent, by the steady clock.
     recent_until_ms: u64,
     /// Time of the request for a new list, by the steady clock. `None`: no request is open.

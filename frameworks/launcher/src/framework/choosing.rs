@@ -8,7 +8,7 @@
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use api::master::AgentSummary;
@@ -19,6 +19,7 @@ use jobs::job::{Job, Run, RunState};
 use jobs::queue::Origin as _;
 use sdk::Calls;
 use sdk::placement::Fleet;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Constraint, Filters, Offer, OfferId, Resources, Scalar, TaskRequest};
 
 use super::agents::{LISTING, OwnUse};
@@ -53,7 +54,7 @@ pub(super) struct Choice {
 #[derive(Default)]
 pub(super) struct Held {
     /// Each offer with the time at which it is declined, by the steady clock.
-    offers: BTreeMap<u64, (Offer, u64)>,
+    offers: SortedMap<u64, (Offer, u64)>,
     /// Number of the next offer.
     next: u64,
     /// Number of the first offer that no report has had.
@@ -65,7 +66,7 @@ pub(super) struct Held {
     /// In the order in which the scheduler has made them.
     choices: Vec<Choice>,
     /// Tasks with a refused choice, each with the end of [`REFUSED_MS`] by the steady clock.
-    refused: BTreeMap<JobId, u64>,
+    refused: SortedMap<JobId, u64>,
 }
 
 impl Held {
@@ -204,7 +205,7 @@ impl Launcher {
         for (choice, job) in self.choices() {
             *own.entry(choice.agent.clone()).or_default() += &job.spec.task.need;
         }
-        let mut all: BTreeMap<AgentId, Machine<'_>> = BTreeMap::new();
+        let mut all: SortedMap<AgentId, Machine<'_>> = SortedMap::new();
         for free in self.agents.free(&own, model) {
             all.insert(free.agent_id.clone(), Machine { listed: Some(free), ..Machine::default() });
         }
@@ -229,7 +230,7 @@ impl Launcher {
         }
         self.held.unreported = self.held.next;
         let (model, _) = self.held.offers.values().next()?;
-        let (mut placed, mut chosen, mut open) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let (mut placed, mut chosen, mut open) = (Vec::new(), SortedSet::new(), Vec::new());
         for (choice, job) in self.choices() {
             placed.push(Placed::new(job.origin.added.names(), &choice.hostname));
             chosen.insert(job.id);
@@ -257,7 +258,7 @@ impl Launcher {
         machines: &[(AgentId, Machine<'_>)],
         now_ms: u64,
     ) -> Vec<Waiting> {
-        let replacing = BTreeSet::from_iter(machines.iter().flat_map(|it| &it.1.replacements));
+        let replacing = SortedSet::from_iter(machines.iter().flat_map(|it| &it.1.replacements));
         let alone = Fleet::default();
         let mut by_need: HashMap<_, Vec<u64>> = HashMap::new();
         let described = jobs.iter().map(|job| {
@@ -290,7 +291,7 @@ impl Launcher {
     /// rest of the reported offers.
     pub(super) fn place(&mut self, accepted: &[(String, u64)], calls: &mut Calls) {
         self.held.choices = self.choices().map(|(choice, _)| choice.clone()).collect();
-        let mut chosen = BTreeSet::from_iter(self.held.choices.iter().map(|choice| choice.job));
+        let mut chosen = SortedSet::from_iter(self.held.choices.iter().map(|choice| choice.job));
         let (shown, before) = (std::mem::take(&mut self.held.shown), chosen.len());
         let until_ms = calls.steady_ms() + GRANTING.as_millis() as u64;
         for (id, number) in accepted {

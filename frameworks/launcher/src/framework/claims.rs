@@ -1,7 +1,7 @@
 //! The named volumes and the published ports of tasks. The master grants them for the role and the user of the
 //! deployment. Claims are sent one at a time, so that each new volume is placed with regard to the earlier ones.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use api::claims::{
@@ -10,6 +10,7 @@ use api::claims::{
 use api::services::{PortUser, ServiceInfo, ServicePort};
 use jobs::job::Job;
 use sdk::{Calls, NotPublished};
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, VolumeMount};
 
 use super::record::OfProgram;
@@ -22,7 +23,7 @@ const REPEATED_MAX: usize = 8;
 #[derive(Default)]
 pub(super) struct Claims {
     /// The volumes of the cluster by their names. `None`: the master has not listed them since a task needs any.
-    volumes: Option<BTreeMap<String, Vec<NamedVolume>>>,
+    volumes: Option<SortedMap<String, Vec<NamedVolume>>>,
     /// The services whose ports the master has granted.
     pub(super) services: Arc<[ServiceInfo]>,
     /// `None`: the master accepts the services, or has not answered.
@@ -276,7 +277,7 @@ impl Launcher {
         let publishing =
             self.tasks.values().filter(|it| !it.added.task.options.published.is_empty());
         let used =
-            BTreeSet::from_iter(publishing.filter_map(|it| self.job_of(it)?.origin.service()));
+            SortedSet::from_iter(publishing.filter_map(|it| self.job_of(it)?.origin.service()));
         let services = &mut self.claims.services;
         if !services.iter().all(|it| used.contains(it)) {
             *services = services.iter().filter(|it| used.contains(*it)).cloned().collect();

@@ -1,6 +1,5 @@
 //! A task as a job of the queue: its stored form, the ids of its attempts, and its replies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use jobs::queue::{Launch, Limits, Origin};
 use jobs::spec::Spec;
 use sdk::{Calls, Kept, Task};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use types::{Constraint, Resources, TaskId};
 
 use super::{Place, serving};
@@ -127,7 +127,7 @@ fn name(id: &str, copy: u32) -> String {
 }
 
 pub(super) fn restore(kept: &mut Kept) -> Result<Vec<Record>, state::Error> {
-    let mut copies = BTreeMap::from_iter(kept.take_all_up_to::<Run, 1>(COPIES)?);
+    let mut copies = SortedMap::from_iter(kept.take_all_up_to::<Run, 1>(COPIES)?);
     let records = kept.take_all_up_to::<Record, FORMAT>(PREFIX)?.into_iter();
     let records = records.map(|(_, record)| {
         let names = (1..record.spec.runs()).map(|copy| name(&record.added.id, copy));

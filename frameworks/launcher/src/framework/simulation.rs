@@ -250,7 +250,7 @@ fn tasks_continue_without_hosts_or_store_and_their_results_wait() {
 #[test]
 fn task_of_a_lost_machine_gets_another_attempt() {
     let event = async |world: &mut World| {
-        let agents = BTreeSet::from_iter(
+        let agents = SortedSet::from_iter(
             world.cluster.tasks().values().map(|it| it.task.agent_id.to_string()),
         );
         agents.iter().for_each(|agent| world.cluster.lose_agent(agent));
@@ -360,7 +360,7 @@ async fn check_properties(world: &mut World) -> Result<(), &'static str> {
     world.cluster.set_crashing(0.02);
     world.submit(99, task(99, 0).secret("KEY", "foreign")).await;
     // The task that each entity waits for, and whether each cancelled or replaced task had its result by then.
-    let (mut wanted, mut dropped) = (BTreeMap::new(), BTreeMap::new());
+    let (mut wanted, mut dropped) = (SortedMap::new(), SortedMap::new());
     for number in 0..60 {
         let key = world.chance.random_range(0..8);
         let (job, seconds) =

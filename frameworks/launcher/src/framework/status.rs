@@ -1,11 +1,12 @@
 //! The status of a task, from its runs, the updates of its attempt, and the states of the agents.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use durable::tasks::{Phase, Place, Status};
 use jobs::job::{Active, Job, Run, RunState};
 use sdk::TaskUpdate;
+use small_code::{SortedMap, SortedSet};
 use types::AgentId;
 
 use super::record::OfProgram;
@@ -19,7 +20,7 @@ const PRECEDENCE: [Phase; 5] =
 #[derive(Default)]
 pub(super) struct Watch {
     /// Attempt and result of the last health check of each copy.
-    health: BTreeMap<u32, (u32, bool)>,
+    health: SortedMap<u32, (u32, bool)>,
     /// The copies that were launched before a restart, and have had no update since. `None`: there were none.
     unreconciled: Option<BTreeSet<u32>>,
     /// `None`: the program has confirmed no status.
@@ -56,7 +57,7 @@ impl Watch {
     pub(super) fn status(
         &self,
         job: &Job<OfProgram>,
-        draining: Option<&BTreeSet<AgentId>>,
+        draining: Option<&SortedSet<AgentId>>,
     ) -> Option<Status> {
         let is_waiting = |run: &&Run| matches!(run.state, RunState::Queued | RunState::Retrying(_));
         if let Some(run) = job.runs.iter().find(is_waiting) {

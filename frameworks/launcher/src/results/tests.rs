@@ -1,5 +1,6 @@
 //! Results from an agent that pauses, moves, is lost, or lacks a file.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::agent::{Chunk, FileError};

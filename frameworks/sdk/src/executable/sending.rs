@@ -1,11 +1,11 @@
 //! Uploads the executable of this process, for executors and for hosts of actors.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use api::master::{AgentState, AgentSummary};
 use libproc::AskError;
+use small_code::SortedSet;
 use tokio::time::{sleep, timeout};
 use types::{
     AgentId, AgentProperties, CommandInfo, Constraint, Offer, Platform, Role, Siblings,
@@ -37,7 +37,7 @@ pub struct SentProgram {
     /// Constraints for the agents that can run it.
     pub constraints: Vec<Constraint>,
     /// Agents that did not meet the constraints at the time of the upload.
-    unfit: BTreeSet<AgentId>,
+    unfit: SortedSet<AgentId>,
     /// Path on this machine.
     path: String,
     pub(super) content: Content,
@@ -214,6 +214,8 @@ async fn agents(master: &MasterClient, within: Duration) -> Result<Vec<AgentSumm
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]

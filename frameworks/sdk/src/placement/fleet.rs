@@ -1,8 +1,8 @@
 //! Chooses agents for the tasks of a group.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use small_code::SortedMap;
 use types::{AgentId, Attributes, FrameworkId, Offer, OfferId, Resource, Resources, Role};
 use types::{Constraint, NO_BRIDGE, NO_FORWARDER, NO_IMAGES, NO_VOLUMES, Siblings};
 
@@ -77,7 +77,7 @@ pub(super) fn allows_none(constraint: &Constraint, agents: &str) -> String {
 #[derive(Debug, Clone, Default)]
 pub struct Fleet {
     /// The offer of each task, without resources.
-    tasks: BTreeMap<String, Offer>,
+    tasks: SortedMap<String, Offer>,
 }
 
 impl Fleet {

@@ -1,8 +1,7 @@
 //! Properties of placement that hold for all inputs.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::*;
+use small_code::SortedMap;
 use types::{Attributes, Offer, Resources};
 
 use super::*;
@@ -25,10 +24,10 @@ fn fill(
     preference: Preference,
     most: usize,
     look: impl Fn(&Offer) -> String,
-) -> BTreeMap<String, usize> {
+) -> SortedMap<String, usize> {
     let need = Resources::new().cpus(1.0);
     let mut offers: Vec<_> = cpus.iter().enumerate().map(|(n, cpus)| agent(n, *cpus)).collect();
-    let (mut fleet, mut groups) = (Fleet::default(), BTreeMap::new());
+    let (mut fleet, mut groups) = (Fleet::default(), SortedMap::new());
     while fleet.len() < most {
         let Ok(at) = fleet.place(&offers, &need, constraints, preference) else {
             break;

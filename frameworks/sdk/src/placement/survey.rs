@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::master::{AgentState, AgentSummary};
+use small_code::SortedMap;
 use types::{
     AgentId, FrameworkId, Offer, OfferId, Resource, ResourceName, ResourceQuantities, Resources,
     Role, Scalar,
@@ -15,9 +16,9 @@ use super::{Constraint, Siblings};
 #[derive(Debug, Default, Clone)]
 pub struct Survey {
     /// An offer of everything that each agent has, for constraints to check.
-    all: BTreeMap<AgentId, Offer>,
+    all: SortedMap<AgentId, Offer>,
     /// Resources that no task uses, by agent.
-    free: BTreeMap<AgentId, Resources>,
+    free: SortedMap<AgentId, Resources>,
     /// The number of agents that take no tasks, by state. `None`: the master has not listed its agents yet.
     unavailable: Option<BTreeMap<&'static str, usize>>,
 }

@@ -1,7 +1,6 @@
 //! Finds tasks that the master would refuse because their ids are in use.
 
-use std::collections::BTreeSet;
-
+use small_code::SortedSet;
 use types::{Operation, TaskId, TaskInfo};
 
 /// Removes the tasks whose ids are in use, by a running task or by an earlier one of the same call. If one task of a
@@ -10,7 +9,7 @@ pub(super) fn take_duplicates(
     operations: &mut Vec<Operation>,
     is_running: impl Fn(&TaskId) -> bool,
 ) -> Vec<TaskInfo> {
-    let mut used = BTreeSet::new();
+    let mut used = SortedSet::new();
     let mut is_duplicate =
         |task: &TaskInfo| is_running(&task.task_id) || !used.insert(task.task_id.clone());
     let mut removed = Vec::new();

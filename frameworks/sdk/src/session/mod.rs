@@ -27,6 +27,7 @@ use api::master::{
 use api::scheduler::{Failure, FromExecutor, Rejected, Subscribed};
 use rand::Rng;
 use rand::rngs::StdRng;
+use small_code::SortedSet;
 use types::{Filters, FrameworkId, FrameworkInfo, Offer, OfferId, OperationStatus, Role};
 use types::{OperationState, TaskRequest, TaskState, TaskStatus};
 
@@ -173,7 +174,7 @@ pub(crate) struct MasterSession {
     /// Attempts since the last success.
     attempts: u32,
     /// Offers that the framework can use.
-    offers: BTreeSet<OfferId>,
+    offers: SortedSet<OfferId>,
     suppressed: BTreeSet<Role>,
     /// Suppressed roles in the last subscription.
     subscribed_without: BTreeSet<Role>,
@@ -207,7 +208,7 @@ impl MasterSession {
             phase: Phase::Detached,
             round: 0,
             attempts: 0,
-            offers: BTreeSet::new(),
+            offers: SortedSet::new(),
             suppressed: BTreeSet::new(),
             subscribed_without: BTreeSet::new(),
             tasks: Tasks::new(),

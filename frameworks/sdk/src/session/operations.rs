@@ -1,13 +1,12 @@
 //! Operations of a session whose outcome the framework does not know yet.
 
-use std::collections::BTreeMap;
-
 use api::master::ReconcileOperation;
+use small_code::SortedMap;
 use types::{AgentId, OperationId, OperationState, OperationStatus};
 
 /// Operations with ids that have no final status.
 #[derive(Debug, Default)]
-pub(super) struct Operations(BTreeMap<OperationId, AgentId>);
+pub(super) struct Operations(SortedMap<OperationId, AgentId>);
 
 impl Operations {
     /// Records an operation that is sent to the master.

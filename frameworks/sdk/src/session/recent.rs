@@ -1,18 +1,20 @@
 //! The latest things seen, so that what comes twice is known.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
+
+use small_code::SortedSet;
 
 /// A set that forgets the oldest entry when a limit is reached.
 #[derive(Debug)]
 pub(crate) struct Recent<T> {
-    entries: BTreeSet<T>,
+    entries: SortedSet<T>,
     order: VecDeque<T>,
     limit: usize,
 }
 
 impl<T: Ord + Clone> Recent<T> {
     pub(crate) fn new(limit: usize) -> Recent<T> {
-        Recent { entries: BTreeSet::new(), order: VecDeque::new(), limit }
+        Recent { entries: SortedSet::new(), order: VecDeque::new(), limit }
     }
 
     /// Adds an entry; false when it is there already.

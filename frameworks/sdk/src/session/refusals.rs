@@ -1,9 +1,8 @@
 //! Refusals for which the framework receives no event: of requests, of operations without an id, and of other calls
 //! that the master drops. Each is logged.
 
-use std::collections::BTreeMap;
-
 use api::master::Accept;
+use small_code::SortedMap;
 use types::{MAX_DATA_BYTES, OperationId, OperationState, OperationStatus, Role, TaskRequest};
 
 use super::recent::Recent;
@@ -17,7 +16,7 @@ pub(super) struct Refusals {
     /// False for Apache Mesos, which restricts ids of operations and expects acknowledgements.
     adds_ids: bool,
     /// Names of the unanswered operations whose ids the session has chosen.
-    operations: BTreeMap<OperationId, &'static str>,
+    operations: SortedMap<OperationId, &'static str>,
     /// Last number of an operation.
     count: u64,
     warnings: Recent<String>,
@@ -27,7 +26,7 @@ impl Refusals {
     pub(super) fn new() -> Refusals {
         Refusals {
             adds_ids: false,
-            operations: BTreeMap::new(),
+            operations: SortedMap::new(),
             count: 0,
             warnings: Recent::new(WARNINGS_MAX),
         }

@@ -1,8 +1,7 @@
 //! Tasks of a session: their last states, and when to reconcile them.
 
-use std::collections::BTreeMap;
-
 use api::master::ReconcileTask;
+use small_code::SortedMap;
 use types::{
     AgentId, KillPolicy, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId,
 };
@@ -21,9 +20,9 @@ const LONGEST_WAIT: u32 = 32;
 
 #[derive(Debug)]
 pub(crate) struct Tasks {
-    known: BTreeMap<TaskId, ActiveTask>,
+    known: SortedMap<TaskId, ActiveTask>,
     /// Tasks that have no update since they were launched or the master was lost.
-    waiting: BTreeMap<TaskId, Waiting>,
+    waiting: SortedMap<TaskId, Waiting>,
     seen: Recent<UpdateId>,
     ended: Recent<TaskId>,
     /// Ended tasks of which the framework has only seen an answer of the master, and not the update with the result.
@@ -60,8 +59,8 @@ const FRESH: Waiting = Waiting { left: FIRST_WAIT, next: FIRST_WAIT * 2 };
 impl Tasks {
     pub(crate) fn new() -> Tasks {
         Tasks {
-            known: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            known: SortedMap::new(),
+            waiting: SortedMap::new(),
             seen: Recent::new(SEEN_MAX),
             ended: Recent::new(ENDED_MAX),
             without_result: Recent::new(ENDED_MAX),

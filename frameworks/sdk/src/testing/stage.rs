@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use small_code::SortedMap;
 use state::Encoded;
 use types::{AgentId, Attributes, Offer, OfferId, Resources, Role, TaskId, TaskInfo, TaskState};
 
@@ -40,16 +41,16 @@ pub struct Stage<F> {
     /// Time by which the framework's steady clock is ahead of the stage's clock, in milliseconds.
     steady_ahead_ms: u64,
     /// Future events, by time and order.
-    cues: BTreeMap<(u64, u64), Cue>,
+    cues: SortedMap<(u64, u64), Cue>,
     next_cue: u64,
     /// Number of restarts. Events for earlier lives are ignored.
     life: u64,
-    agents: BTreeMap<AgentId, Agent>,
+    agents: SortedMap<AgentId, Agent>,
     /// Role of all offers.
     role: Role,
     tasks: BTreeMap<TaskId, Actual>,
-    offers: BTreeMap<OfferId, Offer>,
-    kept: BTreeMap<String, Encoded>,
+    offers: SortedMap<OfferId, Offer>,
+    kept: SortedMap<String, Encoded>,
     suppressed: bool,
     crash_chance: f64,
     stopped: bool,
@@ -97,14 +98,14 @@ impl<F: Framework> Stage<F> {
             now_ms: 0,
             ahead_ms: 0,
             steady_ahead_ms: 0,
-            cues: BTreeMap::new(),
+            cues: SortedMap::new(),
             next_cue: 0,
             life: 0,
-            agents: BTreeMap::new(),
+            agents: SortedMap::new(),
             role: Role::any(),
             tasks: BTreeMap::new(),
-            offers: BTreeMap::new(),
-            kept: BTreeMap::new(),
+            offers: SortedMap::new(),
+            kept: SortedMap::new(),
             suppressed: false,
             crash_chance: 0.0,
             stopped: false,
@@ -453,7 +454,8 @@ impl<F: Framework> Stage<F> {
         let used: Resources = running.map(|a| &a.task.resources).sum();
         // Executors continue after their last task.
         let executors = here.filter_map(|a| a.task.executor.as_ref());
-        let executors: BTreeMap<_, _> = executors.map(|e| (&e.executor_id, &e.resources)).collect();
+        let executors: SortedMap<_, _> =
+            executors.map(|e| (&e.executor_id, &e.resources)).collect();
         let executor_ids = executors.keys().map(|id| (*id).clone()).collect();
         let used = &used + &executors.into_values().sum::<Resources>();
         let free = &agent.total - &used;

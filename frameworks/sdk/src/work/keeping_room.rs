@@ -4,8 +4,7 @@
 //! began to wait do not count, so nothing is kept for an item that is too large for the agent, or for the room beside a
 //! service.
 
-use std::collections::BTreeMap;
-
+use small_code::SortedMap;
 use types::{AgentId, Offer, Resources};
 
 use super::{Rank, WorkItem, WorkQueue};
@@ -16,11 +15,11 @@ pub(super) const KEPT_MAX: usize = 3;
 const AWAITED_MS: u64 = 30 * 60_000;
 
 /// Agents that are kept, each with the number of its item.
-pub(super) type KeptAgents = BTreeMap<AgentId, u64>;
+pub(super) type KeptAgents = SortedMap<AgentId, u64>;
 
 /// The tasks that were launched since the start of the scheduler and have not ended, by agent and number of the item.
 #[derive(Debug, Default)]
-pub(super) struct Occupants(BTreeMap<AgentId, BTreeMap<u64, Occupant>>);
+pub(super) struct Occupants(SortedMap<AgentId, SortedMap<u64, Occupant>>);
 
 #[derive(Debug)]
 pub(super) struct Occupant {
@@ -71,7 +70,7 @@ impl<T> WorkQueue<T> {
                 && waited_ms.is_some_and(|waited_ms| age_ms < waited_ms.max(AWAITED_MS))
         };
         let here = self.occupants.0.get(agent).into_iter();
-        let tasks = here.flat_map(BTreeMap::values).filter(counts);
+        let tasks = here.flat_map(SortedMap::values).filter(counts);
         tasks.map(|task| &task.resources).sum()
     }
 

@@ -1,8 +1,8 @@
 //! Launches waiting items on offers.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use small_code::SortedSet;
 use types::{DEFAULT_REFUSE, Filters, Offer, Resources};
 
 use super::keeping_room::{KEPT_MAX, KeptAgents, Occupant};
@@ -186,7 +186,7 @@ impl<T> WorkQueue<T> {
         let last_ranks: Vec<Option<Rank>> = offers.iter().map(last_on).collect();
         let mut bytes = 0;
         // The master may have kept the room of an offer for the item that it names, so no other item may take it first.
-        let mut served = BTreeSet::new();
+        let mut served = SortedSet::new();
         for (index, offer) in offers.iter().enumerate() {
             let named = offer.request.as_ref().and_then(|tasks| self.waiting_item(&tasks.request));
             let Some((number, item)) = named.filter(|(number, _)| !served.contains(number)) else {

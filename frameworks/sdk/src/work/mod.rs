@@ -61,8 +61,9 @@ mod waits;
 mod worker;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 
+use small_code::{SortedMap, SortedSet};
 use types::TaskId;
 
 use keeping_room::{KeptAgents, Occupants};
@@ -86,12 +87,12 @@ pub struct WorkQueue<T> {
     name: String,
     policy: Policy,
     /// Items by number, the oldest first.
-    items: BTreeMap<u64, WorkItem<T>>,
+    items: SortedMap<u64, WorkItem<T>>,
     numbers: HashMap<String, u64>,
     /// Last number that was assigned. Numbers are not used again, so that task ids are unique.
     last: u64,
     /// Items that wait for an offer.
-    waiting: BTreeSet<Rank>,
+    waiting: SortedSet<Rank>,
     /// Items that come after others, by the number of the other one.
     followers: HashMap<u64, Vec<u64>>,
     priority: fn(&T) -> i32,
@@ -115,10 +116,10 @@ impl<T> WorkQueue<T> {
             timers: Timers::new(ids::token(&name)),
             name,
             policy: Policy::default(),
-            items: BTreeMap::new(),
+            items: SortedMap::new(),
             numbers: HashMap::new(),
             last: 0,
-            waiting: BTreeSet::new(),
+            waiting: SortedSet::new(),
             followers: HashMap::new(),
             priority: |_| 0,
             keeps_results: false,

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use small_code::SortedSet;
+
 use crate::calls::Calls;
 
 /// Keys and the times at which they are due, by the [steady clock](Calls::steady_ms).
@@ -19,7 +21,7 @@ use crate::calls::Calls;
 #[derive(Debug, Clone)]
 pub struct Timers<K> {
     token: u64,
-    due: BTreeSet<(u64, K)>,
+    due: SortedSet<(u64, K)>,
     /// Time of the running timer.
     armed_ms: Option<u64>,
 }
@@ -34,7 +36,7 @@ impl<K> Default for Timers<K> {
 impl<K> Timers<K> {
     /// Creates timers that call [`on_timer`](crate::Framework::on_timer) with this token.
     pub fn new(token: u64) -> Timers<K> {
-        Timers { token, due: BTreeSet::new(), armed_ms: None }
+        Timers { token, due: SortedSet::new(), armed_ms: None }
     }
 
     /// Returns the token.

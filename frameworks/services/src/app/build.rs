@@ -7,8 +7,8 @@ use api::services::TARGET;
 use sdk::placement::Constraint;
 use sdk::{BRIDGE, Command, EveryOption, PublishedPort, TaskSpec};
 use serde_json::Value;
+use small_code::Collect as _;
 use types::Priority;
-use types::small_code::Collect;
 
 use super::{
     App, BRIDGED, Container, DEFAULT_PORT, DataVolume, Docker, HealthCheck, HealthProtocol, JOINED,

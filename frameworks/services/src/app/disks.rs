@@ -1,7 +1,7 @@
 //! Which disk of an agent a persistent volume uses.
 
 use serde::{Deserialize, Serialize};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{Constraint, DiskSource, DiskSourceKind, Resource, ResourceName, Resources, Scalar};
 
 use super::DataVolume;

@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use sdk::Command;
 use sdk::placement::Constraint;
 use serde::{Deserialize, Serialize};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect as _;
 use types::{Priority, Resources, Uri};
 
 use crate::path::PathId;

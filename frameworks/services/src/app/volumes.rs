@@ -1,8 +1,8 @@
 //! Persistent volumes of an app: directories of an agent that keep their data when the instance ends.
 
 use serde::{Deserialize, Serialize};
+use small_code::SortIndirect;
 use types::Constraint;
-use types::small_code::SortIndirect;
 
 use super::{
     App, Disabled, DiskChoice, DiskKind, Flaw, UnreachableStrategy, UpgradeStrategy, Volume,

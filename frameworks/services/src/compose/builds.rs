@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap};
 
 use super::converting::id_of;
 use super::loading::VALUE;
@@ -86,7 +86,7 @@ impl Project {
     /// name.
     pub fn buildable(&self) -> Vec<Buildable> {
         let built = self.all.iter().filter(|(_, service)| !service["build"].is_null());
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         for (name, service) in built {
             let tag = self.image_of(name).unwrap_or_default();
             let is_local = matches!(service["pull_policy"].as_str(), Some("build" | "never"));
@@ -106,7 +106,7 @@ impl Project {
     /// Returns the first value that is invalid.
     pub fn builds(&self, images: &[Buildable]) -> Result<Vec<Build>, Flaw> {
         let mut builds = Vec::new();
-        let firsts = images.iter().map(|it| (&*it.tag, &*it.service)).collect_map();
+        let firsts = images.iter().map(|it| (&*it.tag, &*it.service)).collect::<SortedMap<_, _>>();
         for (name, service) in self.all.iter().filter(|(_, it)| !it["build"].is_null()) {
             let tag = self.image_of(name).unwrap_or_default();
             let Some(first) = firsts.get(tag.as_str()) else {

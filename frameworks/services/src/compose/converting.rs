@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 
 use super::builds::Build;
 use super::copies::{Copied, InnerMount, WrittenDirectory};
@@ -87,7 +87,7 @@ pub(super) struct Converter<'a> {
     pub(super) copies: BTreeMap<String, Copied>,
     pub(super) written: BTreeMap<String, WrittenDirectory>,
     /// Directories to which any service of the files writes, each with whether it has `x-tepui: keep`.
-    pub(super) written_paths: BTreeMap<PathBuf, bool>,
+    pub(super) written_paths: SortedMap<PathBuf, bool>,
     /// Names of the volumes that the role has.
     pub(super) existing: &'a BTreeSet<String>,
     /// Volumes that the current service gets inside its directories.
@@ -98,7 +98,7 @@ pub(super) struct Converter<'a> {
     pub(super) mentions: Mentions,
     pub(super) names: Names,
     /// For each service, the strictest condition that others await.
-    pub(super) awaited: BTreeMap<String, Awaited>,
+    pub(super) awaited: SortedMap<String, Awaited>,
 }
 
 /// Returns the state that an entry of `depends_on` awaits. `None`: its condition is invalid.
@@ -154,14 +154,14 @@ impl Project {
             stored: Vec::new(),
             copies: BTreeMap::new(),
             written: BTreeMap::new(),
-            written_paths: BTreeMap::new(),
+            written_paths: SortedMap::new(),
             existing,
             inner_mounts: Vec::new(),
             directories: BTreeSet::new(),
             ids: BTreeMap::new(),
             mentions: Mentions::of(self),
             names: Names::of(self),
-            awaited: BTreeMap::new(),
+            awaited: SortedMap::new(),
         };
         converter.written_paths = converter.find_written_paths();
         let mut built = self.buildable();
@@ -228,7 +228,7 @@ pub(super) fn id_of(name: &str) -> String {
 
 impl Converter<'_> {
     fn name_services(&mut self) {
-        let mut names = BTreeMap::new();
+        let mut names = SortedMap::new();
         for name in self.project.all.keys() {
             let id = id_of(name);
             let error = match names.insert(id.clone(), name) {
@@ -274,7 +274,7 @@ impl Converter<'_> {
         let all = self.project.services().filter(is_attached);
         let mut all: Vec<(&String, BTreeSet<String>)> =
             all.map(|(name, it)| (name, networks(it))).collect();
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         all.retain(|(_, networks)| seen.insert(networks.clone()));
         let apart = all.iter().enumerate().find_map(|(place, (name, networks))| {
             let mut others = all[place + 1..].iter();

@@ -3,12 +3,11 @@
 //! Each is an archive with one top entry, which agents unpack in the sandbox. The conversion only mounts these entries.
 //! The caller packs the archives, and [adds](App::fetch_copy) them to the apps.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use small_code::{SortedMap, SortedSet};
 use types::UploadDigest;
-use types::small_code::Collect;
 
 use super::converting::Converter;
 use super::mounts::Mounts;
@@ -146,8 +145,8 @@ impl Converter<'_> {
     }
 
     /// Returns the directories of the user that any service can write to, each with whether a mount of it has `keep`.
-    pub(super) fn find_written_paths(&self) -> BTreeMap<PathBuf, bool> {
-        let mut written = BTreeMap::new();
+    pub(super) fn find_written_paths(&self) -> SortedMap<PathBuf, bool> {
+        let mut written = SortedMap::new();
         let mounts = self.project.all.values().filter_map(|it| it["volumes"].as_array());
         for mount in mounts.flatten().filter(|mount| mount["read_only"] != true) {
             let path = self.project.mounted_path(mount);
@@ -257,7 +256,7 @@ impl Converter<'_> {
     pub(super) fn note_inner_volumes(&mut self, path: &Path, outer: &str, is_read_only: bool) {
         let named = self.existing.iter().filter_map(|name| self.project.path_of_volume(name));
         let named = named.map(|it| self.project.directory.join(it));
-        let mut inner = named.chain(self.written_paths.keys().cloned()).collect_set();
+        let mut inner = named.chain(self.written_paths.keys().cloned()).collect::<SortedSet<_>>();
         inner.retain(|it| it != path && self.root_of(it, true) == Some(it.as_path()));
         for directory in &inner {
             let Ok(below) = directory.strip_prefix(path) else { continue };

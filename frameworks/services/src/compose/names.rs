@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 
 use super::project::Project;
 use super::values::{text_of, texts};
@@ -12,7 +12,7 @@ use super::values::{text_of, texts};
 #[derive(Debug, Default)]
 pub(super) struct Names {
     /// For each service, its key, `container_name`, aliases, and names in the `links` of others.
-    given: BTreeMap<String, BTreeSet<String>>,
+    given: SortedMap<String, BTreeSet<String>>,
     /// For each service, its `hostname`, unless another service has that name too, and comes first.
     hostnames: BTreeMap<String, String>,
 }
@@ -34,7 +34,8 @@ impl Names {
                 }
             }
         }
-        let mut taken = names.given.values().flatten().map(|it| it.to_lowercase()).collect_set();
+        let mut taken =
+            names.given.values().flatten().map(|it| it.to_lowercase()).collect::<SortedSet<_>>();
         for (name, service) in &project.all {
             let hostname = text_of(&service["hostname"]);
             if let Some(hostname) = hostname.filter(|it| taken.insert(it.to_lowercase())) {

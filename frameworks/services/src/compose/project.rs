@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::interpolation::substitute;
 use super::loading::{Context, Files, Loader, Variables, read_text};
@@ -178,7 +178,7 @@ impl Project {
             let profiles = service.get("profiles").unwrap_or(&Value::Null);
             texts(profiles, "").unwrap_or_default()
         };
-        let mut active = self.profiles.iter().cloned().collect_set();
+        let mut active = self.profiles.iter().cloned().collect::<SortedSet<_>>();
         for name in chosen {
             let missing = || {
                 let names: Vec<&str> = all.keys().map(String::as_str).collect();

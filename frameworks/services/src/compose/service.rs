@@ -1,11 +1,11 @@
 //! Converts a service to an app.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use api::services::TARGET;
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use super::converting::{Awaited, Converter, awaited_state};
 use super::findings::ignored;
@@ -229,7 +229,7 @@ impl Converter<'_> {
             self.findings.warnings.push(Flaw::new(service.at("networks"), text));
         }
         names.retain(|name| name_error(name).is_none());
-        let mut exposed = BTreeSet::new();
+        let mut exposed = SortedSet::new();
         for text in words(labels.get(PORTS)) {
             let wrong = || {
                 let at = service.at(&format!("labels/{PORTS}"));
@@ -270,7 +270,7 @@ impl Converter<'_> {
         }
         let (given, hostname) = self.names.of_service(service.name);
         let hostname = hostname.filter(|name| name_error(name).is_none());
-        let mut names = given.chain(hostname).cloned().collect_set();
+        let mut names = given.chain(hostname).cloned().collect::<SortedSet<_>>();
         let is_taken = |it: &String| {
             name_error(it).is_none() && !names.iter().any(|name| name.eq_ignore_ascii_case(it))
         };

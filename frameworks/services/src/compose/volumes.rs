@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use small_code::Collect;
 use types::Role;
-use types::small_code::Collect;
 
 use super::project::Project;
 use super::{Files, Target};

@@ -1,11 +1,11 @@
 //! Answers to DNS queries, without I/O.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use dns_message::{Asked, Query, Transport};
 use simple_dns::rdata::{RData, SOA, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
+use small_code::SortedSet;
 
 use super::zone::Zone;
 
@@ -45,7 +45,7 @@ fn look_up<'a>(zone: &'a Zone, asked: &Asked<'a>, reply: &mut Packet<'a>) -> RCO
         answers.extend(wants(kind).then(|| record(name, address(*ip))));
     }
     if wants(TYPE::SRV) {
-        let mut targets = BTreeSet::new(); // an instance can have several ports
+        let mut targets = SortedSet::new(); // an instance can have several ports
         for endpoint in zone.services.get(&text).into_iter().flatten() {
             let Ok(target) = Name::new(&endpoint.target) else {
                 continue;

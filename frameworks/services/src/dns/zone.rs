@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use small_code::SortedMap;
+
 use crate::instance::{Instance, InstanceId};
 use crate::path::PathId;
 use crate::scheduler::ServiceScheduler;
@@ -41,7 +43,7 @@ impl Zone {
             ..Zone::default()
         };
         // Different IDs can give the same name. Clients must not reach the wrong app, so it then leads to none.
-        let mut apps: BTreeMap<String, usize> = BTreeMap::new();
+        let mut apps: SortedMap<String, usize> = SortedMap::new();
         for service in scheduler.services_in(&PathId::root()) {
             *apps.entry(name_of(&service.path)).or_default() += 1;
         }

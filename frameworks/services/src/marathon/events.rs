@@ -7,8 +7,8 @@ use bytes::Bytes;
 use libproc::http::Response;
 use sdk::server::{Asked, FrameworkHandle, Gone};
 use serde_json::json;
+use small_code::Collect as _;
 use tokio::sync::mpsc;
-use types::small_code::Collect;
 
 use crate::journal::Event;
 use crate::scheduler::ServiceScheduler;

@@ -6,7 +6,7 @@ use libproc::http::{Method, StatusCode};
 use sdk::Calls;
 use sdk::server::{Asked, FrameworkHandle, Page, Query, Refusal};
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::answer::{deployed, not_found, ok, rehearsed};
 use super::apps::{embedded, path_of};
@@ -260,7 +260,7 @@ fn bring_back(
 async fn versions(handle: &FrameworkHandle<ServiceScheduler>, group: PathId) -> Page {
     let list = move |scheduler: &mut ServiceScheduler, _: &mut Calls| {
         let histories = scheduler.services_in(&group).flat_map(|service| service.history.keys());
-        let versions = histories.copied().collect_set();
+        let versions = histories.copied().collect::<SortedSet<_>>();
         versions.iter().rev().map(ToString::to_string).collect::<Vec<_>>()
     };
     let versions = handle.ask(list).await?;

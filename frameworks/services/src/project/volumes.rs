@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::{PROJECT, SERVICE, VOLUMES};
 use crate::app::{App, External, Volume};

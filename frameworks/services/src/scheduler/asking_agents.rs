@@ -1,6 +1,5 @@
 //! Asks agents about the images and the tasks of a draft.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::agent::{Agenting, CheckTasks, INSPECTION, InspectImage};
@@ -12,7 +11,7 @@ use libproc::env::Instant;
 use libproc::{AskError, Node, Pid, Upid};
 use sdk::placement::Need;
 use sdk::server::{CodedError, FrameworkHandle};
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, Attributes, Role};
 
 use super::draft::Draft;
@@ -41,7 +40,7 @@ const MESSAGE_MAX: usize = 2 << 20;
 const SOME_PORT: u16 = 31_000;
 
 /// Processes of agents, by id.
-pub(super) type Agents = BTreeMap<AgentId, Pid<Agenting>>;
+pub(super) type Agents = SortedMap<AgentId, Pid<Agenting>>;
 
 /// The task of a changed app, and the agents that could get it.
 #[derive(Debug)]
@@ -263,7 +262,7 @@ pub(super) async fn check(
     let first = candidates.iter().flat_map(|it| it.agents.iter().map(move |agent| (it, agent)));
     let mut verdicts = ask(handle.node(), first.collect(), &agents).await;
     let refused = verdicts.iter().filter(|(_, all)| all.iter().any(|it| it.refusal.is_some()));
-    let refused = refused.map(|(app, _)| app.clone()).collect_set();
+    let refused = refused.map(|(app, _)| app.clone()).collect::<SortedSet<_>>();
     if !refused.is_empty() {
         let widen = move |scheduler: &mut ServiceScheduler, _: &mut sdk::Calls| {
             for it in candidates.iter_mut().filter(|it| refused.contains(&it.app.id)) {
@@ -306,9 +305,9 @@ async fn ask(
     node: &Node,
     pairs: Vec<(&Candidate, &AgentId)>,
     agents: &Agents,
-) -> BTreeMap<PathId, Vec<Verdict>> {
-    let mut batches: BTreeMap<(&AgentId, usize), Vec<&Candidate>> = BTreeMap::new();
-    let mut bytes: BTreeMap<&AgentId, usize> = BTreeMap::new();
+) -> SortedMap<PathId, Vec<Verdict>> {
+    let mut batches: SortedMap<(&AgentId, usize), Vec<&Candidate>> = SortedMap::new();
+    let mut bytes: SortedMap<&AgentId, usize> = SortedMap::new();
     for (candidate, agent) in pairs {
         let sum = bytes.entry(agent).or_default();
         *sum += candidate.app.bytes();
@@ -322,7 +321,7 @@ async fn ask(
         Some(batch.into_iter().zip(verdicts.ok()?))
     });
     let answers: Vec<_> = answers.buffered(PARALLEL).collect().await;
-    let mut verdicts: BTreeMap<PathId, Vec<Verdict>> = BTreeMap::new();
+    let mut verdicts: SortedMap<PathId, Vec<Verdict>> = SortedMap::new();
     for (candidate, verdict) in answers.into_iter().flatten().flatten() {
         verdicts.entry(candidate.app.id.clone()).or_default().push(verdict);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use sdk::Calls;
 use sdk::server::Action as Audited;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use super::backoff::Backoff;
 use super::plan::Plan;
@@ -270,9 +270,9 @@ impl ServiceScheduler {
         &self,
         apps: impl Iterator<Item = &'a PathId>,
         force: bool,
-    ) -> Result<BTreeSet<DeploymentId>, Refused> {
+    ) -> Result<SortedSet<DeploymentId>, Refused> {
         let lock = |app: &PathId| Some((app.clone(), self.services.get(app)?.lock?));
-        let (apps, deployments): (Vec<_>, BTreeSet<_>) = apps.filter_map(lock).unzip();
+        let (apps, deployments): (Vec<_>, SortedSet<_>) = apps.filter_map(lock).unzip();
         if apps.is_empty() || force {
             return Ok(deployments);
         }

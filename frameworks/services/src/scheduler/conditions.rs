@@ -1,9 +1,8 @@
 //! Start conditions: an app without instances starts as soon as its own dependencies allow it, before its step of the
 //! deployment. Updates keep to the steps, so that working instances are not replaced while a dependency fails.
 
-use std::collections::BTreeSet;
-
 use sdk::Calls;
+use small_code::SortedSet;
 
 use super::{Refused, Service, ServiceScheduler};
 use crate::app::{App, AwaitedState, StartCondition};
@@ -39,7 +38,7 @@ impl ServiceScheduler {
         if self.members_of(service).any(|instance| !instance.killing) {
             return EarlyStart::Now;
         }
-        let (mut open, mut seen) = (vec![app], BTreeSet::new());
+        let (mut open, mut seen) = (vec![app], SortedSet::new());
         while let Some(app) = open.pop() {
             for dependency in &app.dependencies {
                 let Some(condition) = app.start_conditions.get(dependency) else {

@@ -1,9 +1,9 @@
 //! The deployments in progress, and the step that each has reached.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use sdk::{Calls, Kept};
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 
 use super::service::variable;
 use crate::deployment::{Action, Deployment, DeploymentId, Progress};
@@ -15,9 +15,9 @@ use crate::path::PathId;
 pub(crate) struct Deployments {
     all: BTreeMap<DeploymentId, Deployment>,
     /// For each deployment, the place of the action that its current step waits for.
-    waits_for: BTreeMap<DeploymentId, usize>,
+    waits_for: SortedMap<DeploymentId, usize>,
     /// Deployments that wait for apps which newer ones have taken over.
-    wait_for_others: BTreeSet<DeploymentId>,
+    wait_for_others: SortedSet<DeploymentId>,
     succeeded: u64,
     stopped: u64,
 }

@@ -1,12 +1,12 @@
 //! The pure steps of [`apply`](super::apply): from a request to a stored change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::claims::NamedVolume;
 use api::images::ImageFacts;
 use sdk::Calls;
 use sdk::server::{Action, CodedError};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap};
 
 use super::{Change, Deployed, Preview, Refused, ServiceScheduler};
 use crate::app::App;
@@ -23,9 +23,9 @@ pub(super) struct Draft {
     /// Group of the project. `None`: the request has no project.
     pub(super) group: Option<PathId>,
     /// Answers about the images that apps with data and without a digest have run so far.
-    pub(super) pulled: BTreeMap<PathId, Inspected>,
+    pub(super) pulled: SortedMap<PathId, Inspected>,
     /// Images that the apps will run, as far as they are known.
-    pub(super) images: BTreeMap<PathId, ImageFacts>,
+    pub(super) images: SortedMap<PathId, ImageFacts>,
     /// Apps that get the image to which their tag refers now.
     pub(super) renewed: BTreeSet<PathId>,
     /// Names of the images about which an agent or its registry has given no answer, although a later attempt may get

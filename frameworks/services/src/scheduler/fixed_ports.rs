@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use api::services::{PortOfMachines, PortUser, ServicePort};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 
 use super::draft::Draft;
 use super::{Change, Refused, ServiceScheduler};
@@ -50,8 +50,8 @@ impl ServiceScheduler {
         }
         let kept = self.services.keys().filter(|path| !apps.contains_key(*path));
         let after = kept.filter_map(|path| self.stored_app(path)).chain(apps.values().flatten());
-        let mut publishers = BTreeMap::new();
-        let mut users: BTreeMap<PortOfMachines, Vec<(Option<Ipv4Addr>, &App)>> = BTreeMap::new();
+        let mut publishers = SortedMap::new();
+        let mut users: SortedMap<PortOfMachines, Vec<(Option<Ipv4Addr>, &App)>> = SortedMap::new();
         for app in after {
             publishers.extend(published_ports(app).into_iter().map(|port| (port, &app.id)));
             for (ip, port) in app.fixed_ports().into_iter().filter(|_| app.instances > 0) {
@@ -109,7 +109,7 @@ impl ServiceScheduler {
         rivals: &[&App],
         changed: &BTreeMap<PathId, Option<App>>,
     ) -> bool {
-        let mut machines = BTreeSet::from_iter(self.agents_for(app, usize::MAX));
+        let mut machines = SortedSet::from_iter(self.agents_for(app, usize::MAX));
         let mut taken = 0;
         for rival in rivals {
             let its = self.agents_for(rival, usize::MAX);

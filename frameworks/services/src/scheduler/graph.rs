@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _};
 
 use crate::path::PathId;
 

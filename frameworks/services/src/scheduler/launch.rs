@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sdk::placement::{Fleet, Unplaced};
 use sdk::rolling::Target;
 use sdk::{Calls, Task, TaskSpec};
+use small_code::SortedMap;
 use types::{AgentId, Filters, Offer, Operation, Priority, Resources, Role};
 
 use super::reconcile::is_replaced;
@@ -98,7 +99,7 @@ impl ServiceScheduler {
     /// kept for a replacement.
     fn launch_requested(&mut self, rooms: &mut [Room], calls: &mut Calls) {
         let names = self.pending.iter().map(|app| (request_name(app), app.clone()));
-        let apps: BTreeMap<String, PathId> = names.collect();
+        let apps: SortedMap<String, PathId> = names.collect();
         rooms.sort_by(|one, other| one.request().cmp(&other.request()));
         for own in rooms.chunk_by_mut(|one, other| one.request() == other.request()) {
             let app = own[0].request().and_then(|name| apps.get(name));

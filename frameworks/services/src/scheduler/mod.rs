@@ -67,6 +67,7 @@ use sdk::attempt::take_back;
 use sdk::placement::Survey;
 use sdk::work::Timers;
 use sdk::{Calls, FailedTask, Framework, Kept, NotPublished, Subscribed, TaskUpdate};
+use small_code::SortedMap;
 use types::{AgentId, FrameworkId, Offer, Role, TaskId, TaskRequest, TaskState};
 
 use self::deployments::Deployments;
@@ -107,9 +108,9 @@ pub struct ServiceScheduler {
     instances: BTreeMap<InstanceId, Instance>,
     /// Failures of instances that are not started again. These are marked as complete, because they have no task any
     /// more.
-    failed: BTreeMap<InstanceId, Failure>,
+    failed: SortedMap<InstanceId, Failure>,
     /// Times at which kill requests are repeated, by the steady clock.
-    reminders: BTreeMap<InstanceId, u64>,
+    reminders: SortedMap<InstanceId, u64>,
     pub(crate) deployments: Deployments,
     removed: RemovedApps,
     counters: Counters,
@@ -117,7 +118,7 @@ pub struct ServiceScheduler {
     format: u32,
     projects: Projects,
     /// Times between SIGTERM and SIGKILL that clients have set for running instances. Not stored.
-    stop_timeouts: BTreeMap<InstanceId, Duration>,
+    stop_timeouts: SortedMap<InstanceId, Duration>,
     /// Apps with instances to launch, and the total number of these instances.
     pending: BTreeSet<PathId>,
     due: u64,
@@ -160,14 +161,14 @@ impl ServiceScheduler {
             services: BTreeMap::new(),
             groups: BTreeMap::new(),
             instances: BTreeMap::new(),
-            failed: BTreeMap::new(),
-            reminders: BTreeMap::new(),
+            failed: SortedMap::new(),
+            reminders: SortedMap::new(),
             deployments: Deployments::default(),
             removed: RemovedApps::default(),
             counters: Counters::default(),
             format: 1,
             projects: Projects::default(),
-            stop_timeouts: BTreeMap::new(),
+            stop_timeouts: SortedMap::new(),
             pending: BTreeSet::new(),
             due: 0,
             survey: Survey::default(),

@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use api::claims::{NamedVolume, Refusal, Wanted};
 use sdk::Calls;
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::{AppVolume, ServiceScheduler, Unused};
 use crate::app::App;
@@ -108,7 +108,7 @@ impl ServiceScheduler {
         let mut all = Vec::new();
         for (app, unused) in apps {
             let first = app.externals().map(|(_, it)| it.name_for(1));
-            for name in first.chain(names_of(app)).collect_set() {
+            for name in first.chain(names_of(app)).collect::<SortedSet<_>>() {
                 let bound = self.named.bound_to(&name).ok();
                 all.extend(bound.or(by_name.get(name.as_str()).copied()).map(|volume| AppVolume {
                     id: volume.id.clone(),

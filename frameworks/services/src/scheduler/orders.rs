@@ -1,12 +1,12 @@
 //! Frequent requests, expressed as changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sdk::Calls;
 use sdk::server::Action;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 
 use super::backoff::Backoff;
 use super::{Change, Deployed, Refused, Service, ServiceScheduler};
@@ -196,13 +196,13 @@ impl ServiceScheduler {
         if apps.is_empty() && groups.is_empty() && !path.is_root() {
             return Err(Refused::NoSuchApp(path.clone()));
         }
-        let force = force || self.changes_only(&apps.keys().collect_set());
+        let force = force || self.changes_only(&apps.keys().collect::<SortedSet<_>>());
         let change = Change { apps, groups, force, ..Change::default() };
         self.change(change, calls)
     }
 
     /// Returns whether the deployments of these apps change no others. Then they can be stopped without asking.
-    pub(super) fn changes_only(&self, apps: &BTreeSet<&PathId>) -> bool {
+    pub(super) fn changes_only(&self, apps: &SortedSet<&PathId>) -> bool {
         let mut locks = apps.iter().filter_map(|app| self.services.get(*app)?.lock);
         locks.all(|id| {
             let deployment = self.deployments().get(&id);
@@ -216,7 +216,7 @@ impl ServiceScheduler {
             self.end(*id, calls);
         }
         let apps = ids.iter().filter_map(|id| Some(self.instance(*id)?.app.clone()));
-        for app in apps.collect_set() {
+        for app in apps.collect::<SortedSet<_>>() {
             self.touch(&app, calls);
         }
     }
@@ -231,8 +231,8 @@ impl ServiceScheduler {
         force: bool,
         calls: &mut Calls,
     ) -> Result<Deployed, Refused> {
-        let mut apps: BTreeMap<PathId, App> = BTreeMap::new();
-        for id in ids.iter().collect_set() {
+        let mut apps: SortedMap<PathId, App> = SortedMap::new();
+        for id in ids.iter().collect::<SortedSet<_>>() {
             let instance = self.instance(*id).filter(|instance| !instance.killing);
             let Some(path) = instance.map(|instance| instance.app.clone()) else {
                 continue;

@@ -1,12 +1,10 @@
 //! Decides which digest each app of a request gets. In a project, all apps with an image of one name change together.
 //! Pure.
 
-use std::collections::BTreeMap;
-
 use api::images::ImageFacts;
 use sdk::Calls;
 use sdk::server::CodedError;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{AgentId, Role};
 
 use super::draft::Draft;
@@ -249,10 +247,10 @@ impl ServiceScheduler {
 
     /// Returns the questions about the images of a draft.
     pub(super) fn queries(&self, draft: &Draft, calls: &Calls) -> Vec<Query> {
-        let (mut by_name, mut queries) = (BTreeMap::new(), Vec::new());
+        let (mut by_name, mut queries) = (SortedMap::new(), Vec::new());
         let volumes = self.volumes();
         let homes = volumes.iter().filter_map(|it| Some((&it.app, it.agent_id.as_ref()?)));
-        let homes = homes.collect_map();
+        let homes = homes.collect::<SortedMap<_, _>>();
         for app in draft.change.apps.values().flatten() {
             let Some((name, pull)) = self.policy(app, draft) else { continue };
             // Agents use their credentials only for clients that may run the app.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use types::small_code::Collect;
+use small_code::Collect;
 
 use super::change::Change;
 use super::conditions::EarlyStart;

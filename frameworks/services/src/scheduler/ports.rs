@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use super::ServiceScheduler;
 use crate::app::App;

@@ -1,11 +1,9 @@
 //! The records of Compose projects, with the digests of their images.
 
-use std::collections::BTreeMap;
-
 use sdk::server::Action;
 use sdk::{Calls, Kept};
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap};
 
 use super::draft::Draft;
 use super::named::UnusedVolumes;
@@ -24,13 +22,13 @@ struct Stored {
 /// The records of all projects.
 #[derive(Debug, Default)]
 pub(super) struct Projects {
-    by_group: BTreeMap<PathId, Project>,
+    by_group: SortedMap<PathId, Project>,
 }
 
 impl Projects {
     pub(super) fn restore(&mut self, kept: &mut Kept) -> Result<(), state::Error> {
         let all = kept.take_all_up_to::<Stored, 1>("project/")?.into_iter();
-        self.by_group = all.map(|(_, it)| (it.group, it.project)).collect_map();
+        self.by_group = all.map(|(_, it)| (it.group, it.project)).collect::<SortedMap<_, _>>();
         Ok(())
     }
 

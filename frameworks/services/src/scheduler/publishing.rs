@@ -8,7 +8,7 @@ use api::services::{
     ServiceSummary, TakenPorts,
 };
 use sdk::NotPublished;
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 
 use super::{Refused, ServiceScheduler};
 use crate::app::{App, Flaw, Flaws};
@@ -17,7 +17,7 @@ use crate::path::{PathId, entries_in};
 /// Apps with names or published ports.
 #[derive(Debug, Default)]
 pub(super) struct PublishedApps {
-    apps: BTreeMap<PathId, ServiceInfo>,
+    apps: SortedMap<PathId, ServiceInfo>,
     /// The same as a list for the master.
     list: Arc<[ServiceInfo]>,
     /// Why the master does not publish ports. `None`: it does, or has not answered yet.
@@ -25,7 +25,7 @@ pub(super) struct PublishedApps {
     /// Ports that daemons and other schedulers have.
     taken: TakenPorts,
     /// Latest reports of the master.
-    summaries: BTreeMap<String, ServiceSummary>,
+    summaries: SortedMap<String, ServiceSummary>,
 }
 
 impl PublishedApps {
@@ -76,7 +76,8 @@ impl PublishedApps {
     /// Records the reports of the master.
     pub(super) fn reported(&mut self, services: Vec<ServiceSummary>) {
         let services = services.into_iter();
-        self.summaries = services.map(|it| (it.service.info.id.clone(), it)).collect_map();
+        self.summaries =
+            services.map(|it| (it.service.info.id.clone(), it)).collect::<SortedMap<_, _>>();
     }
 
     /// Returns the published ports of an app, and which machines listen on them, as far as the master has reported it.
@@ -108,7 +109,7 @@ impl ServiceScheduler {
     /// Returns the ports that these definitions publish, and no stored one does.
     pub(super) fn new_ports<'a>(&self, apps: impl Iterator<Item = &'a App>) -> Vec<PortOfMachines> {
         let ports = apps.filter_map(App::service).flat_map(|it| it.ports);
-        let mut new = ports.filter_map(|it| it.on_machines()).collect_set();
+        let mut new = ports.filter_map(|it| it.on_machines()).collect::<SortedSet<_>>();
         let stored = self.published.apps.values().flat_map(|it| &it.ports);
         for port in stored.filter_map(ServicePort::on_machines) {
             new.remove(&port);
@@ -121,7 +122,7 @@ impl ServiceScheduler {
         &self,
         apps: &BTreeMap<PathId, Option<App>>,
     ) -> Result<(), Refused> {
-        let mut taken: BTreeMap<PortOfMachines, &PathId> = BTreeMap::new();
+        let mut taken: SortedMap<PortOfMachines, &PathId> = SortedMap::new();
         // Ports that an app keeps do not prevent other changes of it.
         let stays = |path: &PathId, info: &ServiceInfo| {
             let new = apps.get(path);

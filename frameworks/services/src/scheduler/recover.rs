@@ -1,10 +1,9 @@
 //! Recovery of the scheduler from its stored state.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sdk::{Calls, Kept};
-use types::small_code::Collect;
+use small_code::{SortedMap, SortedSet};
 
 use super::ServiceScheduler;
 use super::service::{Failure, Service};
@@ -37,7 +36,7 @@ impl ServiceScheduler {
             }
         }
         let removed = kept.take_all::<(PathId, Version)>("removed/")?;
-        let removed = removed.into_iter().map(|(_, it)| it).collect_map();
+        let removed = removed.into_iter().map(|(_, it)| it).collect::<SortedMap<_, _>>();
         for (name, app) in kept.take_all::<Arc<App>>("version/")? {
             let version = last_number(&name).map(Version);
             let removed_at = removed.get(&app.id).filter(|_| self.service(&app.id).is_none());
@@ -48,7 +47,7 @@ impl ServiceScheduler {
             let service = self.service_mut(&app.id.clone());
             service.history.extend(version.map(|version| (version, app)));
         }
-        for (_, (path, versions)) in kept.take_all::<(PathId, BTreeSet<Version>)>("stopped/")? {
+        for (_, (path, versions)) in kept.take_all::<(PathId, SortedSet<Version>)>("stopped/")? {
             if let Some(service) = self.services.get_mut(&path) {
                 service.stopped = versions;
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sdk::Calls;
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 
 use super::service::variable;
 use super::{Change, Deployed, Refused, ServiceScheduler};
@@ -21,11 +21,11 @@ const REMOVED_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct RemovedApps {
     /// Last version and definition of each app, by the version of the change that removed it.
-    by_time: BTreeMap<(Version, PathId), (Version, Arc<App>)>,
+    by_time: SortedMap<(Version, PathId), (Version, Arc<App>)>,
     /// Version of the change that removed each app.
-    times: BTreeMap<PathId, Version>,
+    times: SortedMap<PathId, Version>,
     /// Groups that had dependencies, with the version of the change that removed them.
-    groups: BTreeMap<PathId, (Version, Group)>,
+    groups: SortedMap<PathId, (Version, Group)>,
 }
 
 impl RemovedApps {
@@ -187,7 +187,9 @@ impl ServiceScheduler {
         let change = Change {
             groups: self.removed_groups(apps.iter().map(|(_, app)| &app.id), at),
             // They may be ending.
-            force: force || self.changes_only(&apps.iter().map(|(_, app)| &app.id).collect_set()),
+            force: force
+                || self
+                    .changes_only(&apps.iter().map(|(_, app)| &app.id).collect::<SortedSet<_>>()),
             ..Change::of(apps.into_iter().map(|(_, app)| self.keep_volume_sizes(app)))
         };
         self.change(change, calls)

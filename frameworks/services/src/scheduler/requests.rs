@@ -4,7 +4,7 @@ use std::num::NonZero;
 
 use api::kept_room::KEPT_MAX;
 use sdk::placement::{Constraint, Survey};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{MAX_REQUESTS, TaskRequest};
 
 use super::ServiceScheduler;

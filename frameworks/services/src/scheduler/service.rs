@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortedSet;
 
 use super::Refused;
 use super::backoff::Backoff;
@@ -26,7 +27,7 @@ pub struct Service {
     /// Definitions by version, including the current one.
     pub history: BTreeMap<Version, Arc<App>>,
     /// Versions of `history` whose update was stopped by another change. A rollback skips them.
-    pub(super) stopped: BTreeSet<Version>,
+    pub(super) stopped: SortedSet<Version>,
     /// Instances of the app.
     pub members: BTreeSet<InstanceId>,
     /// Deployment that is changing the app.
@@ -89,7 +90,7 @@ impl Service {
             path,
             wanted: None,
             history: BTreeMap::new(),
-            stopped: BTreeSet::new(),
+            stopped: SortedSet::new(),
             members: BTreeSet::new(),
             lock: None,
             step: None,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use super::{Refused, ServiceScheduler};
 use crate::app::App;
@@ -38,8 +38,8 @@ impl ServiceScheduler {
             let had = stored(&app.id).filter(|_| !checks_all).map(names_of).unwrap_or_default();
             checked.extend(names_of(app).difference(&had).map(|name| (&app.id, name.clone())));
         }
-        let groups = checked.iter().map(|(id, _)| id.parent()).collect_set();
-        let ids = changed.iter().map(|it| it.0).collect_set();
+        let groups = checked.iter().map(|(id, _)| id.parent()).collect::<SortedSet<_>>();
+        let ids = changed.iter().map(|it| it.0).collect::<SortedSet<_>>();
         let others = groups.iter().flat_map(|group| self.services_in(group));
         let others = others.filter(|it| !ids.contains(&it.path)).filter_map(|it| stored(&it.path));
         let mut holders: HashMap<(PathId, String), Vec<&PathId>> = HashMap::new();

@@ -29,6 +29,7 @@ use std::sync::LazyLock;
 use api::master::AgentState;
 use sdk::placement::{Constraint, Survey};
 use sdk::{Calls, Kept};
+use small_code::SortedMap;
 use types::{AgentId, Offer, Resource, ResourceLimits, Resources, Role, Scalar};
 
 use super::launch::{Batch, Room};
@@ -63,13 +64,13 @@ pub const RESTORED: &str = "restored-homes";
 #[derive(Debug, Default)]
 pub(super) struct Slots {
     /// Homes by the variables that store them.
-    homes: BTreeMap<String, Home>,
+    homes: SortedMap<String, Home>,
     /// Homes that agents have and `homes` does not account for, by the variables that store them.
-    found: BTreeMap<String, Home>,
+    found: SortedMap<String, Home>,
     /// Time since which each deleted home has not been listed, by the steady clock.
     deleted_ms: BTreeMap<String, u64>,
     /// What the master has listed for the agents of homes.
-    machines: BTreeMap<AgentId, Machine>,
+    machines: SortedMap<AgentId, Machine>,
     /// Agents with free space on additional disks, each as an offer of all that no task uses.
     disks: Vec<Offer>,
     /// Amounts that the role of slots can still get within its quota. Only current during a deployment of an app with

@@ -4,7 +4,7 @@ use api::problems::Instances;
 use api::programs::{DATABASE_LABEL, HOSTS, LABEL, REPLICAS_LABEL};
 use api::work::{Store, WorkStatus, state};
 use sdk::Calls;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::{AbsentSlot, ServiceScheduler, Unused};
 use crate::path::PathId;

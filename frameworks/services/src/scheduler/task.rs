@@ -1,6 +1,5 @@
 //! Description of an instance as a task: command, variables, ports and checks.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::services::{APP, DRAIN, READY, SERVICE, TARGET};
@@ -9,7 +8,7 @@ use mesos_api::{
     HealthCheckType, HttpCheck, HttpHealthCheck, TcpHealthCheck, TtyInfo,
 };
 use sdk::{Command, Task};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 use types::{DiscoveryInfo, Labels, Port, Priority, Resources, Role, Visibility};
 
 use super::container;
@@ -159,7 +158,7 @@ fn port_variables(app: &App, ports: &[u16]) -> Vec<(String, String)> {
         variables.push((format!("PORT{place}"), port.to_string()));
         if let Some(name) = &needed.name {
             // Marathon keeps hyphens, but shells cannot read variables whose names contain them.
-            let names = BTreeSet::from([name.to_uppercase(), variable(name)]);
+            let names = SortedSet::from([name.to_uppercase(), variable(name)]);
             let named = names.iter().map(|name| format!("PORT_{name}"));
             variables.extend(named.map(|name| (name, port.to_string())));
         }
@@ -327,6 +326,7 @@ fn discovery(app: &App, name: String, ports: &[u16]) -> DiscoveryInfo {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeMap;
 
     use serde_json::{Value, json};

@@ -1,10 +1,9 @@
 //! Offers that waiting apps could not use, with the reasons, in Marathon's JSON.
 
-use std::collections::BTreeMap;
-
 use sdk::Calls;
 use sdk::placement::Unplaced;
 use serde_json::{Value, json};
+use small_code::SortedMap;
 use types::{AgentId, Offer, Resource, Role};
 
 use super::launch::{Batch, fits};
@@ -25,7 +24,7 @@ const REASONS: [&str; 6] = [
 
 /// Latest offer of each agent, with its time in milliseconds since 1970.
 #[derive(Debug, Default)]
-pub(super) struct LastOffers(BTreeMap<AgentId, (Offer, u64)>);
+pub(super) struct LastOffers(SortedMap<AgentId, (Offer, u64)>);
 
 impl LastOffers {
     pub(super) fn remember(&mut self, offer: Offer, now_ms: u64) {

@@ -1,13 +1,13 @@
 //! Instances on agents that are being drained or do not answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::master::{AgentState, AgentSummary};
 use api::work::Wait;
 use sdk::Calls;
 use sdk::placement::Need;
+use small_code::{Collect as _, SortedMap};
 use types::AgentId;
-use types::small_code::Collect;
 
 use super::service::{Service, variable};
 use super::{ServiceScheduler, why};
@@ -23,7 +23,7 @@ const MISSING_MS: u64 = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Missing {
     /// Time since which each of them has not been connected, by the steady clock.
-    since_ms: BTreeMap<AgentId, u64>,
+    since_ms: SortedMap<AgentId, u64>,
     /// Those that have not been connected for too long.
     missing: BTreeSet<AgentId>,
     /// Agents of restored instances, until the master lists them as connected or reports a running task there.
@@ -42,7 +42,7 @@ impl Missing {
         self.unconfirmed.retain(|id| !connected.contains(id));
         let away = used.difference(connected).copied();
         let since = |id: &AgentId| (id.clone(), *self.since_ms.get(id).unwrap_or(&now_ms));
-        self.since_ms = away.map(since).collect_map();
+        self.since_ms = away.map(since).collect::<SortedMap<_, _>>();
         let is_long = |since_ms: &u64| now_ms >= since_ms.saturating_add(MISSING_MS);
         let missing = self.since_ms.iter().filter(|(_, since_ms)| is_long(since_ms));
         let missing = missing.map(|(id, _)| id.clone()).collect_set();
@@ -218,6 +218,7 @@ impl std::fmt::Display for Replacements {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -10,8 +10,8 @@ use api::access::{
 use api::master::{ChangeAccess, CheckAccess, GetAccess};
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
+use small_code::Collect as _;
 use types::Role;
-use types::small_code::Collect;
 
 use crate::client::Client;
 use crate::{exit, flags, output, table};

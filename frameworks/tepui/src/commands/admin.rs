@@ -9,7 +9,7 @@ use client::Operator;
 use libproc::env::unix_ms;
 use serde::Serialize;
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::Collect as _;
 use types::{ResourceLimits, ResourceName, ResourceQuantities, Role, Scalar};
 
 use crate::client::{Client, MasterFlag};

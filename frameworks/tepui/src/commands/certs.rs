@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use archives::Access;
 use libproc::security::{Authority, Names, from_now};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 
 use crate::output::{self, Existing};
 use crate::security::AUTHORITY_KEY;
@@ -121,12 +121,17 @@ impl Machine {
         };
         let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         let hosts = [name, "localhost"].into_iter().filter(|name| name.parse::<IpAddr>().is_err());
-        let hosts = hosts.map(str::to_owned).collect_set();
+        let hosts = hosts.map(str::to_owned).collect::<SortedSet<_>>();
         Ok(Machine {
             file: file_of(name)?,
             names: Names {
                 common_name: name.to_owned(),
-                addresses: found.into_iter().chain(loopback).collect_set().into_iter().collect(),
+                addresses: found
+                    .into_iter()
+                    .chain(loopback)
+                    .collect::<SortedSet<_>>()
+                    .into_iter()
+                    .collect(),
                 hosts: hosts.into_iter().collect(),
                 roaming: false,
             },

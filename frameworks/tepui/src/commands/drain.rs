@@ -1,6 +1,5 @@
 //! `tepui admin drain`: empties an agent before maintenance.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use services::launchers::Awaited;
 use services::path::PathId;
 use services::protocol::{Serving, Stranded, Vacating};
 use services::scheduler::ServiceScheduler;
+use small_code::SortedMap;
 use types::{AgentId, FrameworkId, TaskId};
 
 use super::admin::find;
@@ -259,8 +259,8 @@ async fn left(client: &Client, agent_id: &AgentId) -> Result<Vec<String>> {
 fn by_framework<'a>(
     tasks: &'a [TaskSummary],
     agent_id: &AgentId,
-) -> BTreeMap<&'a FrameworkId, Vec<&'a TaskId>> {
-    let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+) -> SortedMap<&'a FrameworkId, Vec<&'a TaskId>> {
+    let mut found: SortedMap<_, Vec<_>> = SortedMap::new();
     for task in tasks.iter().map(|one| &one.task) {
         if task.agent_id == *agent_id {
             let same = found.entry(&task.framework_id).or_default();

@@ -9,7 +9,7 @@ use libproc::env::unix_ms;
 use mesos_api::convert::{ResourceFormat, resources_for};
 use serde::Serialize;
 use serde_json::{Value, json};
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{Holding, Role};
 
 use crate::client::Client;
@@ -52,7 +52,7 @@ struct ReservationView {
     resources: BTreeMap<String, Value>,
     /// Principal that made the reservation.
     principal: Option<String>,
-    labels: BTreeMap<String, Option<String>>,
+    labels: SortedMap<String, Option<String>>,
     /// Framework that made the reservation. `None`: an operator, or unknown.
     framework: Option<String>,
     framework_id: Option<String>,
@@ -113,7 +113,9 @@ impl ReservationView {
             away_since_ms: agent.away_since_ms,
             resources: views::resources(&holding.resources),
             principal: reservation.and_then(|it| it.principal.clone()),
-            labels: labels.map(|it| (it.key.clone(), it.value.clone())).collect_map(),
+            labels: labels
+                .map(|it| (it.key.clone(), it.value.clone()))
+                .collect::<SortedMap<_, _>>(),
             framework: held.framework.clone(),
             framework_id: holding.framework_id.as_ref().map(ToString::to_string),
             framework_ended: held.framework_ended,

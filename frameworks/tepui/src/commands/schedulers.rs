@@ -1,6 +1,6 @@
 //! `tepui schedulers`: runs the schedulers of all teams.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -12,6 +12,7 @@ use election::Masters;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use os::lifeline::Signals;
+use small_code::SortedMap;
 use tokio::time::sleep;
 use types::Role;
 
@@ -97,16 +98,16 @@ struct Running {
 struct Supervisor<'a> {
     args: &'a Args,
     program: PathBuf,
-    running: BTreeMap<Scheduler, Running>,
+    running: SortedMap<Scheduler, Running>,
     /// Time of the next start of schedulers that have exited, and the pause before it.
-    pauses: BTreeMap<Scheduler, (Instant, Duration)>,
+    pauses: SortedMap<Scheduler, (Instant, Duration)>,
     /// Roles that exceed the limit, as last logged.
     left_out: BTreeSet<Role>,
 }
 
 impl Supervisor<'_> {
     fn new(args: &Args, program: PathBuf) -> Supervisor<'_> {
-        let (running, pauses) = (BTreeMap::new(), BTreeMap::new());
+        let (running, pauses) = (SortedMap::new(), SortedMap::new());
         Supervisor { args, program, running, pauses, left_out: BTreeSet::new() }
     }
 

@@ -1,6 +1,5 @@
 //! `tepui simulate`: repeats the work of a cluster with other agents, weights or quotas.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,8 +10,8 @@ use libproc::env::unix_ms;
 use serde_json::{Value, json};
 use simulation::swf::{AGENTS_MAX, Log};
 use simulation::{AgentRecord, Outcome, Record, RoleRecord, Waits};
+use small_code::SortedSet;
 use types::Role;
-use types::small_code::Collect;
 
 use crate::client::{Client, MasterFlag};
 use crate::{flags, output, table};
@@ -291,7 +290,7 @@ fn weights_of(answer: &Value) -> impl Iterator<Item = RoleRecord> {
 impl Args {
     /// Returns the records with the changes that the options describe.
     fn changed(&self, records: &[Record]) -> Result<Vec<Record>> {
-        let (mut names, mut seen) = (Vec::<&str>::new(), BTreeSet::new());
+        let (mut names, mut seen) = (Vec::<&str>::new(), SortedSet::new());
         for record in records {
             if let Record::Agent(agent) = record
                 && seen.insert(&agent.agent)
@@ -303,7 +302,7 @@ impl Args {
             bail!("--remove-agents={}: there are only {} agents", self.remove_agents, names.len());
         }
         let removed = names.split_off(names.len() - self.remove_agents);
-        let removed = removed.into_iter().collect_set();
+        let removed = removed.into_iter().collect::<SortedSet<_>>();
         let weights = self.weights.iter().map(|(role, weight)| RoleRecord {
             role: role.clone(),
             weight: Some(*weight),

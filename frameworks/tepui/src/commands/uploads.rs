@@ -10,8 +10,8 @@ use deploy::uploading::{explained, send};
 use libproc::env::unix_ms;
 use sdk::uploads::{Content, UploadInfo, UploadList, UploadSummary, Uploads};
 use serde_json::json;
+use small_code::SortIndirect;
 use types::Role;
-use types::small_code::SortIndirect;
 
 use crate::client::{Client, MasterFlag};
 use crate::rights::{self, ClientRights};

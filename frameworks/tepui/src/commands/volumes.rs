@@ -3,7 +3,7 @@
 mod named;
 pub(super) mod unnamed;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use services::protocol::Volumes;
 use services::scheduler::{AppVolume, Unused};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 use types::{AgentId, Holding, Resource, Role, Scalar, VolumeFiles};
 
 use super::drain::ask_services;
@@ -217,9 +217,12 @@ fn key_of(volume: &NamedVolume) -> Key {
 }
 
 /// Removes the holdings of named volumes, and returns each with its agent.
-fn take_named(agents: &mut [AgentHoldings], named: &[NamedVolume]) -> BTreeMap<Key, AgentHoldings> {
-    let keys = named.iter().map(key_of).collect_set();
-    let mut taken = BTreeMap::new();
+fn take_named(
+    agents: &mut [AgentHoldings],
+    named: &[NamedVolume],
+) -> SortedMap<Key, AgentHoldings> {
+    let keys = named.iter().map(key_of).collect::<SortedSet<_>>();
+    let mut taken = SortedMap::new();
     for agent in agents {
         let mut others = Vec::new();
         for held in std::mem::take(&mut agent.holdings) {
@@ -241,7 +244,7 @@ fn take_named(agents: &mut [AgentHoldings], named: &[NamedVolume]) -> BTreeMap<K
 
 /// The volumes of apps, by ID. There are several with one ID if a disk was copied.
 #[derive(Default)]
-struct Apps(BTreeMap<String, Vec<AppVolume>>);
+struct Apps(SortedMap<String, Vec<AppVolume>>);
 
 impl Apps {
     fn of(volumes: impl IntoIterator<Item = AppVolume>) -> Apps {
@@ -353,7 +356,7 @@ impl Args {
 }
 
 impl VolumeView {
-    fn of_named(volume: &NamedVolume, held: &BTreeMap<Key, AgentHoldings>, apps: &Apps) -> Self {
+    fn of_named(volume: &NamedVolume, held: &SortedMap<Key, AgentHoldings>, apps: &Apps) -> Self {
         let agent = held.get(&key_of(volume));
         let view = agent.and_then(|agent| VolumeView::of(agent, &agent.holdings[0], apps));
         let files = if volume.state == VolumeState::Missing { "missing" } else { "unknown" };

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use anyhow::{Result, anyhow, bail};
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use crate::{early_options, settings};
 

@@ -1,8 +1,7 @@
 //! Converts the master's description in OpenAPI to Markdown.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
+use small_code::SortedMap;
 
 use super::table;
 
@@ -97,7 +96,7 @@ fn type_of(schema: &Value) -> String {
 /// Returns the fields of an object, sorted by name whichever features `serde_json` has.
 fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let fields = value.as_object().into_iter().flatten();
-    BTreeMap::from_iter(fields.map(|(name, it)| (name.as_str(), it))).into_iter()
+    SortedMap::from_iter(fields.map(|(name, it)| (name.as_str(), it))).into_iter()
 }
 
 fn items(value: &Value) -> impl Iterator<Item = &Value> {

@@ -1,10 +1,9 @@
 //! Prints the output of tasks: unchanged for one task, by lines and with names for several, or as
 //! JSON.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use serde_json::{Value as Json, json};
+use small_code::SortedMap;
 use types::TaskStatus;
 
 use crate::output;
@@ -55,7 +54,7 @@ pub(crate) struct Printer {
     style: Style,
     name: String,
     /// Incomplete lines, by instance and stream.
-    open: BTreeMap<(usize, Stream), Vec<u8>>,
+    open: SortedMap<(usize, Stream), Vec<u8>>,
     /// The last bytes of all standard errors, up to [`ERRORS_MAX`].
     errors: Vec<u8>,
 }
@@ -66,7 +65,7 @@ const ERRORS_MAX: usize = 4 << 10;
 impl Printer {
     /// Creates a printer for tasks of this name.
     pub(crate) fn new(style: Style, name: String) -> Printer {
-        Printer { style, name, open: BTreeMap::new(), errors: Vec::new() }
+        Printer { style, name, open: SortedMap::new(), errors: Vec::new() }
     }
 
     /// Returns the end of the standard errors of all instances.

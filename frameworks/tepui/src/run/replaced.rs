@@ -1,11 +1,9 @@
 //! Finds tasks whose cluster was replaced by another one at the same address, as when `tepui up` is killed and started
 //! again. The new master knows neither the tasks nor their agents, and cannot tell how they ended.
 
-use std::collections::BTreeSet;
-
 use libproc::env;
 use sdk::TaskUpdate;
-use types::small_code::Collect;
+use small_code::SortedSet;
 use types::{AgentId, Reason, Source, TaskId, TaskState, TaskStatus};
 
 use crate::client::Client;
@@ -19,11 +17,15 @@ pub(crate) async fn lost_tasks(
     tasks: Vec<(TaskId, AgentId)>,
 ) -> client::Result<Vec<TaskUpdate>> {
     let agents = client.agents().await?;
-    let known = agents.into_iter().map(|agent| agent.agent_id).collect_set();
+    let known = agents.into_iter().map(|agent| agent.agent_id).collect::<SortedSet<_>>();
     Ok(lost(client.name(), tasks, &known))
 }
 
-fn lost(master: &str, tasks: Vec<(TaskId, AgentId)>, known: &BTreeSet<AgentId>) -> Vec<TaskUpdate> {
+fn lost(
+    master: &str,
+    tasks: Vec<(TaskId, AgentId)>,
+    known: &SortedSet<AgentId>,
+) -> Vec<TaskUpdate> {
     let lost = tasks.into_iter().filter(|(_, agent_id)| !known.contains(agent_id));
     let update = |(task_id, agent_id)| TaskStatus {
         agent_id: Some(agent_id),
@@ -36,13 +38,14 @@ fn lost(master: &str, tasks: Vec<(TaskId, AgentId)>, known: &BTreeSet<AgentId>) 
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]
     fn tasks_of_unknown_agents_are_gone() {
         let agent = |id: &str| AgentId::new(id).unwrap();
         let task = |id: &str, on: &str| (TaskId::new(id).unwrap(), agent(on));
-        let known = BTreeSet::from([agent("new"), agent("kept")]);
+        let known = SortedSet::from([agent("new"), agent("kept")]);
         let tasks = vec![task("a", "old"), task("b", "kept")];
         let lost = lost("127.0.0.1:5050", tasks, &known);
         let [update] = &lost[..] else {

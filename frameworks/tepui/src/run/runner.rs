@@ -1,11 +1,12 @@
 //! The framework of `tepui run`: launches each instance of a command once, and reports events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use api::services::SERVICE;
 use sdk::placement::Fleet;
 use sdk::{Calls, Command, Framework, Interrupt, PublishedPort, Subscribed, TaskSpec, TaskUpdate};
+use small_code::SortedMap;
 use tokio::sync::mpsc::UnboundedSender;
 use types::{
     AgentId, DiscoveryInfo, FrameworkId, Labels, Offer, Reason, Resources, TaskId, TaskRequest,
@@ -96,7 +97,7 @@ pub(crate) struct Runner {
     ended: Vec<bool>,
     /// Instances that did not reach an agent because their offer had become invalid or the master had
     /// failed, with their last status. They are launched again.
-    dropped: BTreeMap<usize, Box<TaskUpdate>>,
+    dropped: SortedMap<usize, Box<TaskUpdate>>,
     /// Instances that an agent has reported.
     reported: BTreeSet<usize>,
     /// The agents of running instances. Only filled if there are constraints.
@@ -114,7 +115,7 @@ impl Runner {
             framework_id: None,
             launched: 0,
             ended: Vec::new(),
-            dropped: BTreeMap::new(),
+            dropped: SortedMap::new(),
             reported: BTreeSet::new(),
             fleet: Fleet::default(),
         }

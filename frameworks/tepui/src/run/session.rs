@@ -2,7 +2,6 @@
 //! code.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,6 +13,7 @@ use libproc::AskError;
 use libproc::env::Instant;
 use os::lifeline::{Asked, Signals};
 use sdk::{Framework as _, Handle, Master, TaskUpdate};
+use small_code::SortedMap;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use types::{AgentId, FrameworkInfo, TaskState};
@@ -62,15 +62,15 @@ pub(crate) struct CommandRun {
     /// Files, input and terminal that tasks get from this machine.
     attachments: Attachments,
     feeders: JoinSet<Result<Option<ExitCode>>>,
-    outcomes: BTreeMap<usize, Outcome>,
+    outcomes: SortedMap<usize, Outcome>,
     /// Addresses of published ports, by instance, until they are printed.
-    addresses: BTreeMap<usize, String>,
+    addresses: SortedMap<usize, String>,
     /// Agents of launched instances.
-    agents: BTreeMap<usize, AgentId>,
+    agents: SortedMap<usize, AgentId>,
     /// When to check that the master still knows them, after it was disconnected.
     check_agents_at: Option<Instant>,
     /// Deadlines of unreachable instances.
-    unreachable: BTreeMap<usize, Instant>,
+    unreachable: SortedMap<usize, Instant>,
     interrupted: Option<Asked>,
     /// True after the framework was asked to stop, when all tasks had ended.
     stopping: bool,
@@ -106,11 +106,11 @@ impl CommandRun {
             followers: JoinSet::new(),
             attachments: Attachments::default(),
             feeders: JoinSet::new(),
-            outcomes: BTreeMap::new(),
-            addresses: BTreeMap::new(),
-            agents: BTreeMap::new(),
+            outcomes: SortedMap::new(),
+            addresses: SortedMap::new(),
+            agents: SortedMap::new(),
             check_agents_at: None,
-            unreachable: BTreeMap::new(),
+            unreachable: SortedMap::new(),
             interrupted: None,
             stopping: false,
             deadline: None,

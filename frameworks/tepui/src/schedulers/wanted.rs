@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use api::access::{Grant, Level};
 use api::master::{FrameworkState, FrameworkSummary};
 use api::work::SUPERVISED_LABEL;
+use small_code::{Collect as _, SortIndirect as _};
 use types::Role;
-use types::small_code::{Collect, SortIndirect};
 
 /// The kinds of schedulers, by the names of their commands. Those of the role `*` get their ports in this order.
 const KINDS: [&str; 3] = ["services", "jobs", "cron"];

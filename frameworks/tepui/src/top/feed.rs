@@ -1,10 +1,9 @@
 //! Fetches the metrics and processes of a node over HTTP.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context as _, Result};
 use client::NodePages;
 use serde::Deserialize;
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 use super::Sort;
@@ -27,7 +26,7 @@ pub(crate) struct NodeState {
     pub(crate) name: String,
     pub(crate) at: Instant,
     /// Metrics of the node, `libproc/…`.
-    pub(crate) numbers: BTreeMap<String, f64>,
+    pub(crate) numbers: SortedMap<String, f64>,
     pub(crate) processes: Vec<Process>,
 }
 

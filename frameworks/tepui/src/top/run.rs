@@ -1,10 +1,9 @@
 //! Reads the hosts of a run of spawned actors, through the master.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context as _, Result};
 use api::runs::RunQuery;
 use serde::Deserialize;
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 use super::feed::{NodeState, Process, Wanted, escaped};
@@ -19,7 +18,7 @@ pub(super) struct Run {
 
 #[derive(Deserialize)]
 struct Activity {
-    numbers: BTreeMap<String, f64>,
+    numbers: SortedMap<String, f64>,
     processes: Vec<Process>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use clap::ValueEnum;
 use serde::Serialize;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect as _;
 
 use super::feed::{NodeState, Process};
 
@@ -154,8 +154,9 @@ fn node_view(before: &NodeState, now: &NodeState, seconds: f64) -> NodeView {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::collections::BTreeMap;
     use std::time::Duration;
+
+    use small_code::SortedMap;
 
     use super::*;
 
@@ -189,7 +190,7 @@ pub(super) mod tests {
             ];
             numbers.map(|(name, number)| (name.to_owned(), number)).into()
         };
-        let state = |at, numbers: BTreeMap<String, f64>, processes| NodeState {
+        let state = |at, numbers: SortedMap<String, f64>, processes| NodeState {
             name: "box:5050".to_owned(),
             at,
             numbers,

@@ -19,7 +19,6 @@ mod tests;
 mod unguarded;
 mod watcher;
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -27,6 +26,7 @@ use std::time::{Duration, SystemTime};
 use entities::__private::{STOP_GRACE, TaskClaim};
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable, pending};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use small_code::SortedMap;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -88,7 +88,7 @@ struct Runner {
     /// The attempts that the current round has started.
     started: Vec<BoxFuture<'static, Ended>>,
     /// For each attempt, the signal that stops it, and the handle that drops it.
-    controls: BTreeMap<String, (watch::Sender<bool>, AbortHandle)>,
+    controls: SortedMap<String, (watch::Sender<bool>, AbortHandle)>,
     progress: mpsc::UnboundedSender<Progress>,
     /// Time of the last logged hint, in milliseconds since 1970.
     hinted_ms: u64,

@@ -16,6 +16,7 @@ use libproc::metrics::Counter;
 use libproc::{Accepts, AskError, Later, Soon, Wire};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use small_code::SortedSet;
 use tracing::span::EnteredSpan;
 use values::Purpose;
 
@@ -56,7 +57,7 @@ struct Promises {
     opened: Vec<u128>,
     ended: BTreeSet<u128>,
     /// The outcomes that the method has given. Equal ones share their memory.
-    outcomes: BTreeSet<Bytes>,
+    outcomes: SortedSet<Bytes>,
 }
 
 impl Promises {

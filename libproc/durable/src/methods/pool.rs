@@ -1,12 +1,12 @@
 //! Decides how many workers a step has.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use entities::__private::pause_ms;
 use libproc_macros::entity;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 use crate::methods::cx::Cx;
@@ -23,7 +23,7 @@ const UNRESPONSIVE: Duration = Duration::from_secs(40);
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Pool {
     /// By their numbers.
-    workers: BTreeMap<u64, Worker>,
+    workers: SortedMap<u64, Worker>,
     /// Number of the last worker.
     count: u64,
     /// Number of the workers in a row that have ended before they were ready.

@@ -1,22 +1,23 @@
 //! A copy of the environment of a process, so that the code that reads it can be tested.
 
-use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::str::FromStr;
+
+use small_code::SortedMap;
 
 use crate::methods::error::{Error, Result};
 
 /// The variables of a process, and its resolver. The default has no variables, and resolves no host names.
 pub struct Environment {
-    pub(crate) variables: BTreeMap<OsString, OsString>,
+    pub(crate) variables: SortedMap<OsString, OsString>,
     /// Returns the address of `HOST:PORT`.
     pub(crate) resolve: fn(&str) -> Option<SocketAddr>,
 }
 
 impl Default for Environment {
     fn default() -> Environment {
-        Environment { variables: BTreeMap::new(), resolve: |text| text.parse().ok() }
+        Environment { variables: SortedMap::new(), resolve: |text| text.parse().ok() }
     }
 }
 

@@ -8,7 +8,6 @@ mod partition;
 mod ping;
 mod trust;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use entities::{Level, Store};
 use libproc::Node;
 use program_health::HostFacts;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -61,7 +61,7 @@ impl Note {
 pub struct Contact {
     own: HostFacts,
     /// The reports of the other hosts that renew their leases.
-    pub(crate) others: BTreeMap<SocketAddr, HostFacts>,
+    pub(crate) others: SortedMap<SocketAddr, HostFacts>,
     /// True if this host has lacked a lease for several seconds, while another host has had one.
     pub(crate) is_left_out: bool,
 }
@@ -120,7 +120,7 @@ impl Search {
     async fn round(&mut self) -> Result {
         let leases = self.meet().await;
         self.standing.reached = self.pings.reached(self.trust.to_greet()).await;
-        let (mut others, mut reports) = (Vec::new(), BTreeMap::new());
+        let (mut others, mut reports) = (Vec::new(), SortedMap::new());
         for lease in leases.iter().flatten() {
             let (address, is_renewing) = (lease.address, self.trust.is_renewing(&lease.id));
             let (standing, facts) = Note::of(lease).map(|note| (note.standing, note.facts)).unzip();
@@ -138,7 +138,7 @@ impl Search {
         leases.map(drop)
     }
 
-    fn publish(&mut self, others: BTreeMap<SocketAddr, HostFacts>) {
+    fn publish(&mut self, others: SortedMap<SocketAddr, HostFacts>) {
         let Partition { role, unreachable, .. } = &self.partition;
         self.standing.is_serving = *role == Role::Serving;
         let mut own = HostFacts::default();
@@ -238,7 +238,7 @@ impl Peers {
             contact,
             is_blocked: false,
         };
-        search.publish(BTreeMap::new()); // a lease without a note would count as one of 0.1.6
+        search.publish(SortedMap::new()); // a lease without a note would count as one of 0.1.6
         search.join(name).await?;
         if store.is_blank().await? {
             return Err(AdminError::Blank(name.to_owned()).into());

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use entities::__private::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use libproc::prelude::*;
 

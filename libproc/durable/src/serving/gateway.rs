@@ -32,7 +32,6 @@ mod tests;
 mod traces;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -49,6 +48,7 @@ use hyper::{HeaderMap, Method, Request, header};
 use libproc::Node;
 use libproc::metrics::TextFormat;
 use serde_json::json;
+use small_code::SortedMap;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
@@ -160,7 +160,7 @@ impl Served {
 /// Translates HTTP requests with JSON into messages to entities.
 struct Gateway {
     served: Served,
-    kinds: BTreeMap<&'static str, Kind>,
+    kinds: SortedMap<&'static str, Kind>,
     /// `None`: the program has no routes.
     routes: Option<Routes>,
     stored: Rc<Stored>,
@@ -201,7 +201,7 @@ enum Route<'a> {
 
 impl Gateway {
     fn new(served: Served, routes: Option<Routes>) -> Gateway {
-        let mut kinds = BTreeMap::new();
+        let mut kinds = SortedMap::new();
         for kind in served.kinds.iter() {
             let calls = (kind.calls)(&served.node, &served.client);
             let single = kind.single.clone();

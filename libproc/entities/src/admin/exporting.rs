@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
 use serde_json::{Map, Value, json};
 use state::{Change, Entry, StorageError};
 use tokio::time::{Instant, sleep};
@@ -16,6 +15,7 @@ use crate::forms::pending::PENDING;
 use crate::forms::record::{Names, Record, decode};
 use crate::forms::stored_state::StoredState;
 use crate::host::store::Store;
+use crate::joining::{join_all, try_join_all};
 use crate::routing::followers;
 use crate::storage::abandoning::REPLIES_MS;
 use crate::storage::entity_store::EntityStore;

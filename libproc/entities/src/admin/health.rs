@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use state::StorageError;
 
 use crate::admin::waiting::Waiting;
 use crate::host::store::Store;
+use crate::joining::try_join_all;
 use crate::replicated::usage::Usage;
 use crate::storage::lease::LEASES;
 use crate::storage::leases::{LIST, OtherLease};

@@ -1,7 +1,6 @@
 //! Lets operators read and raise the level of a store.
 
-use std::collections::BTreeMap;
-
+use small_code::SortedMap;
 use state::Entry;
 use tokio::time::sleep;
 
@@ -33,7 +32,7 @@ impl Store {
     }
 
     async fn raise_level_to(&self, target: Level) -> Result<(), AdminError> {
-        let (store, mut seen) = (self.entity_store(), BTreeMap::new());
+        let (store, mut seen) = (self.entity_store(), SortedMap::new());
         while let earlier @ [_, ..] = &store.advance_level(target).await?[..] {
             for lease in earlier {
                 let content = LeaseContent::of(lease)?;

@@ -1,14 +1,13 @@
 //! Administration of a store: its condition, its creation, and lists. None of this needs the types of the
 //! entities.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use libproc::text::Chain;
 use libproc::{Pid, Upid};
 use replog::{Consent, Log, ReplicaStatus, Status, Verdict};
 use serde::{Deserialize, Serialize};
+use small_code::SortedSet;
 use state::StorageError;
 use tokio::time::timeout;
 
@@ -16,6 +15,7 @@ use crate::forms::key::{escape, escaped_prefixes, unescape};
 use crate::forms::level::is_marker;
 use crate::forms::record::{Names, RECORDS};
 use crate::host::store::Store;
+use crate::joining::join_all;
 use crate::replicated::served::{self, LOG};
 use crate::replicated::usage::Usage;
 use crate::storage::error::AdminError;
@@ -147,7 +147,7 @@ impl Store {
     /// # Errors
     /// [`StorageError`] if the store cannot be read.
     pub async fn kinds(&self) -> Result<Vec<String>, StorageError> {
-        let (storage, mut kinds) = (&self.entity_store().storage, BTreeSet::new());
+        let (storage, mut kinds) = (&self.entity_store().storage, SortedSet::new());
         for prefix in POSTS.into_iter().chain([RECORDS]) {
             let mut after = String::new();
             while let Some(name) = storage.names_after(prefix, &after, 1).await?.pop() {
@@ -185,7 +185,7 @@ impl Store {
         most: usize,
     ) -> Result<Vec<String>, StorageError> {
         let (storage, most) = (&self.entity_store().storage, most.min(KEYS_MAX));
-        let (after, mut names) = (Names::record(kind, &escape(after)), BTreeSet::new());
+        let (after, mut names) = (Names::record(kind, &escape(after)), SortedSet::new());
         for prefix in escaped_prefixes(prefix) {
             names.extend(storage.names_after(&Names::record(kind, &prefix), &after, most).await?);
         }

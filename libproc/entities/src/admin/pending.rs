@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use libproc::{Pid, Upid};
 use serde::Serialize;
+use small_code::SortIndirect as _;
 use state::{Page, StorageError};
 
 use crate::forms::key::{escape, unescape};
@@ -121,7 +122,7 @@ impl Store {
             .listed_work(&Names::new(kind, &key), &record, LISTED_MAX + 1)
             .await?;
         let mut timers = Vec::from_iter(&work);
-        timers.sort_by_key(|(_, work)| work.stored_timer().due_ms);
+        timers.sort_indirect_by_key(|(_, work)| work.stored_timer().due_ms);
         let item = |(id, work): (&String, _)| Item::of_work((kind, &key), id, work);
         let mut rows: Vec<Item> = timers.iter().copied().take(LISTED_MAX).map(item).collect();
         let posts = storage.page(&posts_to(kind, &key), "", Page::FEW).await?;

@@ -1,10 +1,9 @@
 //! Reads the [queue of tasks](crate::forms::task), and reports their progress to their entities.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 use state::{StorageError, Version};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -15,6 +14,7 @@ use crate::forms::record::{self, Names, RECORDS, decode, set};
 use crate::forms::task::{QUEUE, RUNNER, STOPPED, Starter, TASKS, entry_name, stopped_id};
 use crate::forms::work::{StoredWork, name};
 use crate::host::store::Store;
+use crate::joining::try_join_all;
 use crate::routing::followers::{Following, Stored, followers};
 use crate::routing::protocol::{BegunAttempt, ReportStatus, ReportTask};
 use crate::storage::lease::is_over;
@@ -143,9 +143,9 @@ impl Store {
             Some(name) => overflow::variable(&Names::new(kind, key).overflow(), name),
             None => Names::record(kind, key),
         };
-        let variables = BTreeSet::from_iter(starters.iter().flatten().map(variable_of));
+        let variables = SortedSet::from_iter(starters.iter().flatten().map(variable_of));
         let entries = try_join_all(variables.iter().map(|name| store.storage.get(name))).await?;
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         for entry in entries.into_iter().flatten() {
             // The check of a version reports damaged variables. They must not block other tasks.
             let items = match entry.name.starts_with(RECORDS) {

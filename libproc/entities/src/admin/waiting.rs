@@ -3,10 +3,9 @@
 
 mod timers;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use small_code::{SortIndirect as _, SortedSet};
 use state::{Change, Entry, StorageError};
 
 use crate::forms::key::{escape, unescape};
@@ -16,6 +15,7 @@ use crate::forms::record::{self, Names, RECORDS, decode};
 use crate::forms::timer_action::TimerAction;
 use crate::forms::work::{StoredWork, WorkKind};
 use crate::host::store::Store;
+use crate::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::stuck::{Noted, STUCK, Work};
 use crate::storage::timer_index;
@@ -233,13 +233,13 @@ impl EntityStore {
         let listed = try_join_all(prefixes.iter().map(|prefix| self.rows(prefix, most))).await?;
         let mut rows: Vec<Waiting> = listed.into_iter().flatten().collect();
         let name = |row: &Waiting| (row.kind.clone(), row.key.clone(), row.timer.clone());
-        let noted: BTreeSet<_> = rows.iter().filter(|it| it.from.is_none()).map(name).collect();
+        let noted: SortedSet<_> = rows.iter().filter(|it| it.from.is_none()).map(name).collect();
         for page in with_timers.chunks(PAGE) {
             let late = page.iter().map(|(kind, key)| self.late_timers(kind, key, most));
             let late = try_join_all(late).await?.into_iter().flatten();
             rows.extend(late.filter(|row| !noted.contains(&name(row))));
         }
-        rows.sort_by_key(|row| std::cmp::Reverse((row.error.is_some(), row.age)));
+        rows.sort_indirect_by_key(|row| std::cmp::Reverse((row.error.is_some(), row.age)));
         rows.truncate(most);
         Ok(rows)
     }

@@ -1,10 +1,10 @@
 //! The side of a [worker](crate::instance::timers): it claims queued steps, and reports their ends.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use libproc::AskError;
+use small_code::SortedMap;
 use state::{Change, Entry, StorageError};
 use tokio::time::{Instant, sleep};
 
@@ -36,7 +36,7 @@ pub struct StepQueue {
     worker: Arc<str>,
     version: String,
     /// The entries whose claims have no answer, each with the time of its next claim. The worker may have these steps.
-    unanswered: BTreeMap<String, (Instant, Entry)>,
+    unanswered: SortedMap<String, (Instant, Entry)>,
     /// Entries whose steps no longer wait. Usually another worker was faster, and they are already removed.
     obsolete: Vec<Entry>,
     /// Last time at which another worker was faster. `None`: never.
@@ -117,7 +117,7 @@ impl Store {
             prefix: prefix_of(QUEUED, kind, step),
             worker: worker.into(),
             version: version.to_owned(),
-            unanswered: BTreeMap::new(),
+            unanswered: SortedMap::new(),
             obsolete: Vec::new(),
             collided: None,
         }

@@ -3,9 +3,10 @@
 //! A check holds until another build serves. During a rolling upgrade two builds serve, so no check can hold. The hosts
 //! of a build then share the check of their first one, and the first start after the upgrade repeats it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use state::{Entry, Version};
 
 use crate::forms::lost_values::Accepted;
@@ -32,8 +33,8 @@ pub struct CheckProgress {
     /// Name of the last variable that was read.
     pub(crate) after: String,
     /// The further changes that were accepted so far, by kind.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) added: BTreeMap<String, Accepted>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) added: SortedMap<String, Accepted>,
     /// The kinds whose version this build is the first to raise.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) raised: BTreeSet<String>,
@@ -57,7 +58,7 @@ impl CheckProgress {
 /// The facts that a starting host finds in the store.
 pub(crate) struct Situation {
     /// The leases of the other hosts, with their builds. `None`: the host has published none.
-    pub(crate) leases: BTreeMap<String, Option<u64>>,
+    pub(crate) leases: SortedMap<String, Option<u64>>,
     /// See [`stamp`](crate::storage::leases::stamp). `None`: the level of the store excludes releases up to 0.1.6.
     pub(crate) stamp: Option<u64>,
     /// Milliseconds since 1970.

@@ -5,9 +5,10 @@
 //! | `index/KIND/NAME/HASH/ORDER/KEY` | the entity has this entry. Its record lists it as `NAME/HASH/ORDER` |
 //! | `indexes/KIND` | the [`Catalog`] |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 use crate::forms::stored_state::StoredState;
 
@@ -39,9 +40,9 @@ pub(crate) fn index_of(entry: &str) -> &str {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     /// Names of the indexes of each host, by the name of its lease.
-    hosts: BTreeMap<String, BTreeSet<String>>,
+    hosts: SortedMap<String, BTreeSet<String>>,
     /// Name of the record up to which all entities have their entries, by index. `None`: all entities have them.
-    progress: BTreeMap<String, Option<String>>,
+    progress: SortedMap<String, Option<String>>,
 }
 
 impl Catalog {

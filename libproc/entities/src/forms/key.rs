@@ -5,11 +5,11 @@
 //! `@` and two hexadecimal digits.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use parking_lot::Mutex;
 use serde::{Deserialize as _, Deserializer};
+use small_code::SortedSet;
 
 /// Returns true for characters that process ids cannot contain.
 fn is_special(c: char) -> bool {
@@ -83,7 +83,7 @@ const KINDS_MAX: usize = 1024;
 pub(crate) type Kind = &'static str;
 
 pub(crate) fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Kind, D::Error> {
-    static KINDS: Mutex<BTreeSet<Kind>> = Mutex::new(BTreeSet::new());
+    static KINDS: Mutex<SortedSet<Kind>> = Mutex::new(SortedSet::new());
     let (name, mut kinds) = (String::deserialize(deserializer)?, KINDS.lock());
     if !kinds.contains(&*name) && kinds.len() < KINDS_MAX && name.len() <= libproc::ID_MAX {
         kinds.insert(name.clone().leak());
@@ -93,6 +93,7 @@ pub(crate) fn decode_kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::HashSet;
 
     use super::*;

@@ -7,10 +7,9 @@
 //!
 //! Such a build records its changes as [`Accepted`], and later builds may make only the same ones.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use libproc::__private::fnv1a;
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 use values::{Change, Decoder, Difference, Fields};
 
 use crate::forms::record::{Record, decode, encode};
@@ -131,9 +130,9 @@ pub(crate) struct Accepted {
     /// Highest version that has served after a check.
     pub(crate) version: u32,
     /// The [signatures](Difference::signature) at each place.
-    changes: BTreeMap<String, BTreeSet<u64>>,
+    changes: SortedMap<String, SortedSet<u64>>,
     /// Hashed names of the records and posts that an earlier release has stored and could not read itself.
-    unreadable: BTreeSet<u64>,
+    unreadable: SortedSet<u64>,
 }
 
 impl Accepted {

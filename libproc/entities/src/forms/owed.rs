@@ -1,8 +1,7 @@
 //! Decides which stored posts an entity sends when it is deleted.
 
-use std::collections::BTreeSet;
-
 use serde_bytes::ByteBuf;
+use small_code::{SortIndirect as _, SortedSet};
 
 use crate::forms::key::Kind;
 use crate::forms::pending::Pending;
@@ -28,8 +27,8 @@ pub(crate) fn owed_posts<'a>(
     mut work: Vec<StoredWork>,
     pending: impl DoubleEndedIterator<Item = &'a Pending>,
 ) -> Vec<OwedPost> {
-    work.sort_by_key(|work| work.timer().map(|timer| (timer.due_ms, timer.sequence())));
-    let mut names = BTreeSet::new();
+    work.sort_indirect_by_key(|work| work.timer().map(|timer| (timer.due_ms, timer.sequence())));
+    let mut names = SortedSet::new();
     let held = Vec::from_iter(pending.rev().filter_map(|Pending { action, on_disconnect }| {
         let name = on_disconnect.as_ref()?.name.as_ref();
         name.is_none_or(|name| names.insert(name)).then(|| action.clone())

@@ -8,11 +8,10 @@
 //!
 //! The order of the names is the order in which each sender has posted.
 
-use std::collections::BTreeMap;
-
 use libproc::__private::fnv1a;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use small_code::SortedMap;
 use state::{Change, Entry, Version};
 
 use crate::forms::key::{Kind, decode_kind};
@@ -157,8 +156,8 @@ pub(crate) fn after_key(kind: &str, key: &str) -> String {
 }
 
 /// Returns the keys in names of work, each with true if the entity has posts.
-pub(crate) fn keys_with_work(names: &[String]) -> BTreeMap<&str, bool> {
-    let mut keys = BTreeMap::new();
+pub(crate) fn keys_with_work(names: &[String]) -> SortedMap<&str, bool> {
+    let mut keys = SortedMap::new();
     for name in names {
         *keys.entry(key_of(name)).or_default() |= !name.ends_with(UNFINISHED);
     }
@@ -305,6 +304,8 @@ pub(crate) fn shortened(error: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

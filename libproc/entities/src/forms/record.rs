@@ -4,7 +4,7 @@
 mod decoding;
 mod encoding;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use delivery::RequestId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use small_code::SortedMap;
 use state::{Change, Entry, StorageError, Version};
 
 use crate::forms::fingerprint::Fingerprint;
@@ -136,7 +137,7 @@ pub(crate) struct Record {
     pub(crate) archives: u32,
     pub(crate) archived: u64,
     /// The timers, promises, steps and tasks, by their [names](crate::forms::work::name).
-    pub(crate) work: BTreeMap<String, StoredWork>,
+    pub(crate) work: SortedMap<String, StoredWork>,
     /// `None`: `work` has all items.
     pub(crate) overflow: Option<Box<Summary>>,
     /// Replies to the latest requests that must be handled once.
@@ -144,7 +145,7 @@ pub(crate) struct Record {
     /// Time until which earlier replies may be in batches, in milliseconds since 1970.
     pub(crate) batches_until_ms: u64,
     /// Ids of the [marks](crate::forms::timer_mark) of failed timers and of replies, by name.
-    pub(crate) marks: BTreeMap<String, u32>,
+    pub(crate) marks: SortedMap<String, u32>,
     /// `None`: the entity awaits no reply that it has requested without a state.
     pub(crate) awaited: Option<Awaited>,
     /// Number of events that versions lower than `version` have stored. `None`: an earlier release has raised the
@@ -242,8 +243,10 @@ pub(crate) fn encode_with(capacity: usize, value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
+/// Decodes one of the forms of this crate. Not for the types of users, for which the crate `values` exists.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::decode::Error> {
-    rmp_serde::from_slice(bytes)
+    const DEPTH_MAX: u32 = 1024;
+    libproc::__private::decode_within(bytes, DEPTH_MAX)
 }
 
 /// Returns a change that sets a variable if it is at the expected version.

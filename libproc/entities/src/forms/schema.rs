@@ -11,7 +11,7 @@
 //! only knows the previous name would find the field missing. So the schema marks these names.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::iter::once;
 
 use serde::de::value::{Error, MapDeserializer, SeqDeserializer, StrDeserializer};
@@ -21,13 +21,14 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 use serde_bytes::ByteBuf;
+use small_code::SortedSet;
 
 /// Maximum number of names that are followed. A type with more of them has an unknown schema.
 const NAMES_MAX: usize = 2000;
 
 /// The hashed names of a type's fields and variants. Empty if unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Schema(BTreeSet<u32>);
+pub(crate) struct Schema(SortedSet<u32>);
 
 /// The schemas that a version of an entity stores.
 #[derive(Debug, Clone, Default)]
@@ -45,7 +46,7 @@ impl Schemas {
         let Some((state, event)) = names else {
             return Schemas::default();
         };
-        let mut events = &state.all | &event.all;
+        let mut events: SortedSet<u32> = state.all.iter().chain(&event.all).copied().collect();
         events.extend(event.previous.iter().copied().map(mark));
         let mut snapshot = events.clone();
         snapshot.extend(state.previous.iter().copied().map(mark));
@@ -80,7 +81,7 @@ impl Schema {
     }
 
     pub(crate) fn with(&self, other: &Schema) -> Schema {
-        Schema(&self.0 | &other.0)
+        Schema(self.0.iter().chain(&other.0).copied().collect())
     }
 
     pub(crate) fn to_bytes(&self) -> ByteBuf {
@@ -97,9 +98,9 @@ impl Schema {
 /// Hashed names of the fields and variants of a type.
 #[derive(Default)]
 struct TypeNames {
-    all: BTreeSet<u32>,
+    all: SortedSet<u32>,
     /// Names under which a field is read, but not written.
-    previous: BTreeSet<u32>,
+    previous: SortedSet<u32>,
 }
 
 /// Returns the names that a type can decode. `None` if there are too many.
@@ -111,7 +112,7 @@ fn names_of<T: DeserializeOwned>(root: &str) -> Option<TypeNames> {
         let path = hash(0, root);
         // Always an error: there is no data.
         let _ = T::deserialize(Probe { walk: Some(&walk), path });
-        names.all.append(&mut walk.found.take());
+        names.all.extend(walk.found.take());
         for next in 0..walk.choices.get() {
             // serde lists the names of one field next to each other.
             let pair = Walk { route: walk.route.clone(), pair: Some(next), ..Walk::default() };
@@ -138,7 +139,7 @@ struct Walk {
     route: Vec<usize>,
     /// Names of the types on the way. Tells recursive types.
     types: RefCell<Vec<&'static str>>,
-    found: RefCell<BTreeSet<u32>>,
+    found: RefCell<SortedSet<u32>>,
     /// Number of fields or variants at the end of the route.
     choices: Cell<usize>,
     /// Index of a field at the end of the route. Provides this field and the next one, which fails if
@@ -377,6 +378,7 @@ impl<'de> VariantAccess<'de> for Probe<'_> {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeMap;
 
     use serde::Deserialize;

@@ -1,7 +1,6 @@
 //! A queue of entities to start, each at its time. Performs no I/O, and reads no clock.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use small_code::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 /// Number of planned starts from which an agenda is full. The other timers wait in the store.
@@ -11,10 +10,10 @@ const STARTS_MAX: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Agenda {
-    times: BTreeMap<String, Instant>,
-    queue: BTreeSet<(Instant, String)>,
+    times: SortedMap<String, Instant>,
+    queue: SortedSet<(Instant, String)>,
     /// Starts in progress, each with true if the time of another start of its entity has come meanwhile.
-    starting: BTreeMap<String, bool>,
+    starting: SortedMap<String, bool>,
 }
 
 impl Agenda {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use libproc::prelude::*;
 
 use super::{Entity, Host, LOOK};
 use crate::forms::timing::CORRECTION_MS;
+use crate::joining::join_all;
 use crate::node::clock::Reading;
 use crate::storage::timer_index;
 

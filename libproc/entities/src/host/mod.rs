@@ -22,7 +22,7 @@ mod timers;
 mod unasked;
 mod work;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,7 @@ use futures_util::future::{FutureExt as _, select};
 use libproc::prelude::*;
 use libproc::text::Chain;
 use libproc::{GroupEvent, SpawnError};
+use small_code::SortedMap;
 use state::StorageError;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -92,7 +93,7 @@ pub(crate) struct Host {
     kind: Kind,
     entity_store: Arc<EntityStore>,
     lease: watch::Receiver<Option<Arc<Lease>>>,
-    entities: BTreeMap<String, Entity>,
+    entities: SortedMap<String, Entity>,
     /// The leases under which entities have started, until they are invalid.
     used_leases: Vec<Arc<Lease>>,
     parking: Parking,
@@ -156,7 +157,7 @@ impl Host {
             ),
             entity_store,
             lease,
-            entities: BTreeMap::new(),
+            entities: SortedMap::new(),
             used_leases: Vec::new(),
             pauses: Pauses::default(),
             placement: Placement::new(),

@@ -3,11 +3,11 @@
 //! Releasing an entity and taking it over again would cost two commits. A *parked* entity keeps its owner and its
 //! epoch, so it starts again by reading. Other nodes cannot tell it from a running one, and ask its owner.
 
-use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 use crate::storage::opening::Ownership;
@@ -22,7 +22,7 @@ const CHECKED_MAX: usize = 1024;
 /// The parked entities of one kind.
 pub(super) struct Parking {
     /// Each entity with the time from which it should be released.
-    entities: BTreeMap<String, (Ownership, Instant)>,
+    entities: SortedMap<String, (Ownership, Instant)>,
     /// Key after which the next check begins.
     checked: String,
     /// Estimated memory of the parked entities of all kinds, in bytes.

@@ -1,8 +1,8 @@
 //! Pauses before entities that have failed are started again.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 use super::REMEMBERED_MAX;
@@ -22,8 +22,8 @@ const HEALTHY: Duration = Duration::from_secs(10);
 /// Entities that could not be started or have panicked, by key.
 #[derive(Default)]
 pub(super) struct Pauses {
-    failed: BTreeMap<String, FailedStart>,
-    panicked: BTreeMap<String, Panicked>,
+    failed: SortedMap<String, FailedStart>,
+    panicked: SortedMap<String, Panicked>,
 }
 
 /// A failed start. Until the pause is over, requests receive the same error.

@@ -1,10 +1,10 @@
 //! Which host an entity belongs to, as far as this host knows.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use libproc::prelude::*;
+use small_code::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
 use super::{Entity, Host, REMEMBERED_MAX, Running};
@@ -19,11 +19,11 @@ const MOVES_MAX: usize = 256;
 
 /// The hosts of a kind of entities.
 pub(super) struct Placement {
-    hosts: BTreeSet<SocketAddr>,
+    hosts: SortedSet<SocketAddr>,
     /// Time of the last change of `hosts`.
     changed: Instant,
     /// Entities that were moved away, and their new hosts.
-    moved: BTreeMap<String, SocketAddr>,
+    moved: SortedMap<String, SocketAddr>,
     /// True if an entity on this host may belong to another one.
     pub(super) may_be_wrong: bool,
 }
@@ -31,14 +31,14 @@ pub(super) struct Placement {
 impl Placement {
     pub(super) fn new() -> Placement {
         Placement {
-            hosts: BTreeSet::new(),
+            hosts: SortedSet::new(),
             changed: Instant::now(),
-            moved: BTreeMap::new(),
+            moved: SortedMap::new(),
             may_be_wrong: false,
         }
     }
 
-    pub(super) fn hosts(&self) -> &BTreeSet<SocketAddr> {
+    pub(super) fn hosts(&self) -> &SortedSet<SocketAddr> {
         &self.hosts
     }
 

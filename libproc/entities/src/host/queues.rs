@@ -3,11 +3,11 @@
 //! Every host does this for its kind. Only the [permits](crate::storage::permits) enforce the limit, so hosts need not
 //! agree: the one whose attempt has ended or whose step was queued is simply the first to notice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use small_code::{SortedMap, SortedSet};
 use state::{Change, Entry, StorageError, Version};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::forms::level::Level;
 use crate::forms::queued::{PERMITS, QUEUED, permit_name, prefix_of, step_of};
 use crate::instance::method::StepOptions;
+use crate::joining::join_all;
 use crate::routing::protocol::{Admission, Admit};
 use crate::routing::router::Router;
 use crate::storage::entity_store::EntityStore;
@@ -41,9 +42,9 @@ pub(super) struct Queues {
     /// See [`ABANDONED`].
     abandoned_after: Duration,
     /// When each permit of another host was first seen without its lease.
-    abandoned: BTreeMap<Version, Instant>,
+    abandoned: SortedMap<Version, Instant>,
     /// The entries that could not be admitted, each with the end of its pause. They must not block their queue.
-    skipped: BTreeMap<String, Instant>,
+    skipped: SortedMap<String, Instant>,
 }
 
 impl Queues {
@@ -113,7 +114,7 @@ impl Queues {
         is_sweep: bool,
     ) -> Result<Vec<Option<String>>, StorageError> {
         let prefix = prefix_of(PERMITS, self.router.kind(), step);
-        let (mut taken, mut removals, mut ended) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+        let (mut taken, mut removals, mut ended) = (SortedSet::new(), Vec::new(), SortedMap::new());
         for permit in self.store.storage.page(&prefix, "", usize::MAX).await?.entries {
             let is_foreign = is_sweep && permit.value != lease.as_bytes();
             if self.store.permits.is_unused(&permit, lease)
@@ -140,7 +141,7 @@ impl Queues {
     async fn is_abandoned(
         &mut self,
         permit: &Entry,
-        ended: &mut BTreeMap<String, bool>,
+        ended: &mut SortedMap<String, bool>,
     ) -> Result<bool, StorageError> {
         let lease = String::from_utf8_lossy(&permit.value).into_owned();
         if !ended.contains_key(&lease) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use libproc::Node;
 use libproc::prelude::*;
 use parking_lot::Mutex;
@@ -27,6 +27,7 @@ use crate::instance::entity::Entity;
 use crate::instance::kind;
 use crate::instance::shell::Shell;
 use crate::instance::site::Program;
+use crate::joining::join_all;
 use crate::node::background::{run_in_background, spawn_background, spawn_worker};
 use crate::node::meters::MeterReading;
 use crate::replicated::replicas::{self, Replicas};
@@ -372,11 +373,18 @@ impl Store {
             is_exclusive: self.is_exclusive(),
         };
         self.need_level(kind::needed_level::<A>());
-        self.entity_store.needs_full_lease.fetch_or(A::METHODS.is_none(), Ordering::Relaxed);
-        let host = Host::new(kind, self.entity_store.clone(), self.leased());
-        let host = self.node.try_spawn(&host_id(A::KIND), host)?;
-        self.local.lock().hosts.push(host);
+        self.spawn_host(kind)?;
         Ok(Entities::of(&self.node))
+    }
+
+    /// Not generic, so that the host's process is not compiled with each program.
+    fn spawn_host(&self, kind: Kind) -> Result<(), StoreError> {
+        self.entity_store.needs_full_lease.fetch_or(!kind.has_methods, Ordering::Relaxed);
+        let id = host_id(kind.name);
+        let host =
+            self.node.try_spawn(&id, Host::new(kind, self.entity_store.clone(), self.leased()))?;
+        self.local.lock().hosts.push(host);
+        Ok(())
     }
 
     /// Allows this node to run the singleton `name`. It runs on one of the nodes that allow it, and

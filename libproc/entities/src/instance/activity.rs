@@ -1,9 +1,9 @@
 //! The work in progress that keeps an entity loaded, and on its host.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use small_code::SortedMap;
 use tokio::sync::watch;
 
 use crate::instance::waits::memory_timers::MemoryTimers;
@@ -21,7 +21,7 @@ pub(crate) struct Activity {
     timers: MemoryTimers,
     changes: Arc<AtomicU64>,
     /// The running attempts, by the idempotency keys of their steps.
-    steps: BTreeMap<String, Running>,
+    steps: SortedMap<String, Running>,
     /// Number of attempts that this instance has begun.
     attempts_begun: u64,
     /// True while the entity has subscribers.

@@ -1,9 +1,10 @@
 //! The output and the handlers of an entity that wait until its changes are stored.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use delivery::RequestId;
 use libproc::Context;
+use small_code::SortedMap;
 
 use crate::instance::entity::Entity;
 use crate::instance::once::Asker;
@@ -26,12 +27,12 @@ pub(crate) struct Backlog<A: Entity> {
     /// `async` handlers that have not begun.
     queued: VecDeque<Queued<A>>,
     /// The askers of requests whose replies were promised for later.
-    askers: BTreeMap<u128, Vec<Asker>>,
+    askers: SortedMap<u128, Vec<Asker>>,
 }
 
 impl<A: Entity> Backlog<A> {
     pub(crate) fn new() -> Backlog<A> {
-        Backlog { held: VecDeque::new(), queued: VecDeque::new(), askers: BTreeMap::new() }
+        Backlog { held: VecDeque::new(), queued: VecDeque::new(), askers: SortedMap::new() }
     }
 
     pub(crate) fn hold(&mut self, length: u64, act: Held<A>) {

@@ -1,9 +1,10 @@
 //! Decides whether the effects of a method can be stored. Performs no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use libproc::AskError;
+use small_code::SortedMap;
 
 use crate::forms::key::is_valid_key;
 use crate::forms::level::Level;
@@ -175,8 +176,8 @@ pub(crate) fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskEr
 }
 
 /// Returns the outcomes that a store of level 4 [shares](crate::forms::outcome), each with the bytes that this saves.
-pub(crate) fn shared_outcomes(effects: &[Effect]) -> BTreeMap<&Bytes, usize> {
-    let mut saved = BTreeMap::new();
+pub(crate) fn shared_outcomes(effects: &[Effect]) -> SortedMap<&Bytes, usize> {
+    let mut saved = SortedMap::new();
     for effect in effects {
         if let Effect::Resolve { reply, .. } = effect {
             saved.entry(reply).and_modify(|bytes| *bytes += reply.len()).or_insert(0);

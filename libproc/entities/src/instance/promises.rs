@@ -3,7 +3,6 @@
 //! Nothing waits in the entity for long. A caller gets [`AskError::Pending`] every few seconds, and then repeats its
 //! request, which finds the open promise or its stored outcome on any instance.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use small_code::SortedMap;
 
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::level::Level;
@@ -31,7 +31,7 @@ use crate::storage::journal::Journal;
 const WAIT: Duration = Duration::from_secs(5);
 
 /// The [shared outcomes](outcome) of one method.
-pub(crate) struct SharedOutcomes(BTreeMap<Bytes, Receivers>);
+pub(crate) struct SharedOutcomes(SortedMap<Bytes, Receivers>);
 
 /// The callers that have received a shared outcome so far.
 #[derive(Default)]

@@ -3,12 +3,13 @@
 //! The subscribers on one node share a [feed](crate::routing::feed), to which an *outbox* process sends the events. The
 //! entity never waits for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use libproc::prelude::*;
 use serde_bytes::ByteBuf;
+use small_code::SortedMap;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
@@ -50,7 +51,7 @@ pub(crate) struct Subscribers {
     /// The disconnect posts of earlier subscribers that have not become timers yet.
     released: VecDeque<PendingId>,
     /// The next run of each tick, by the name of its message.
-    ticks: BTreeMap<&'static str, Timer>,
+    ticks: SortedMap<&'static str, Timer>,
     /// The last error of a tick that was logged.
     tick_error: Option<String>,
 }
@@ -60,7 +61,7 @@ struct Outbox {
     events: UnboundedSender<Deliver>,
     unsent: Arc<AtomicUsize>,
     /// The disconnect posts of each subscriber.
-    subscribers: BTreeMap<u64, (Vec<PendingId>, Arc<()>)>,
+    subscribers: SortedMap<u64, (Vec<PendingId>, Arc<()>)>,
 }
 
 /// A subscriber whose method is running, or not stored yet.
@@ -144,7 +145,7 @@ impl<A: Entity> Inner<A> {
             shell.inner.disconnect(&own, None, ctx)
         });
         let outbox =
-            Outbox { process: process.clone(), events, unsent, subscribers: BTreeMap::new() };
+            Outbox { process: process.clone(), events, unsent, subscribers: SortedMap::new() };
         self.subscribers().outboxes.push(outbox);
         self.activity.set_subscribed(true);
         process

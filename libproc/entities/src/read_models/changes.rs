@@ -1,16 +1,17 @@
 //! Read models: follows the states of all entities of a kind, for queries over many of them.
 
 use std::collections::hash_map::DefaultHasher;
-use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::hash::{Hash as _, Hasher as _};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt as _, join_all};
+use futures_util::future::{BoxFuture, FutureExt as _};
 use libproc::GroupEvent;
 use libproc::prelude::*;
 use parking_lot::Mutex;
+use small_code::{SortedMap, SortedSet};
 use state::StorageError;
 use tokio::sync::Notify;
 
@@ -21,6 +22,7 @@ use crate::host::store::Store;
 use crate::instance::entity::Entity;
 use crate::instance::kind;
 use crate::instance::shell::Shell;
+use crate::joining::join_all;
 use crate::routing::followers::{Following, Stored, followers};
 use crate::routing::protocol::host_id;
 use crate::storage::entity_store::EntityStore;
@@ -92,7 +94,7 @@ pub struct Changes<A: Entity> {
     /// Number of queued keys that must be read before the next mark. `None`: no mark is due.
     before_mark: Option<usize>,
     /// A hash of the last returned state of each entity.
-    seen: BTreeMap<String, u64>,
+    seen: SortedMap<String, u64>,
     follower: (Node, Pid<Following>),
     of: std::marker::PhantomData<fn() -> A>,
 }
@@ -159,7 +161,7 @@ impl Store {
             read: VecDeque::new(),
             comparison: None,
             before_mark: None,
-            seen: BTreeMap::new(),
+            seen: SortedMap::new(),
             follower: (self.node().clone(), follower),
             of: std::marker::PhantomData,
         }
@@ -216,7 +218,7 @@ impl<A: Entity> Changes<A> {
             self.comparison = Some(Comparison { keys, after });
         }
         // A set, because the older of two concurrent reads of an entity could be returned last.
-        let mut keys = BTreeSet::new();
+        let mut keys = SortedSet::new();
         match &mut self.comparison {
             Some(Comparison { keys: rest, after: Some(after) }) if rest.is_empty() => {
                 let (storage, after) = (&self.entity_store.storage, after.clone());

@@ -1,9 +1,9 @@
 //! How replicas of the store announce themselves to the members of a cluster.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use libproc::{Member, MemberInfo};
+use small_code::SortedMap;
 
 /// Keys of the entries in the information of a member.
 const INSTANCE: &str = "entities.instance";
@@ -22,7 +22,7 @@ pub(crate) fn announce(info: MemberInfo, instance: u32, task: u64) -> MemberInfo
 }
 
 /// Returns the replicas by instance. Of several processes for an instance, the one with the highest task counts.
-pub(crate) fn replicas(members: &[Member]) -> BTreeMap<u32, Announced> {
+pub(crate) fn replicas(members: &[Member]) -> SortedMap<u32, Announced> {
     let read = |member: &Member| {
         let announced = Announced {
             task: member.info.get(TASK)?.parse().ok()?,
@@ -31,7 +31,7 @@ pub(crate) fn replicas(members: &[Member]) -> BTreeMap<u32, Announced> {
         };
         Some((member.info.get(INSTANCE)?.parse::<u32>().ok()?, announced))
     };
-    let mut replicas = BTreeMap::new();
+    let mut replicas = SortedMap::new();
     for (instance, announced) in members.iter().filter_map(read) {
         let latest = replicas.entry(instance).or_insert(announced);
         *latest = announced.max(*latest);

@@ -1,12 +1,12 @@
 //! A replica of the store that runs as a member of a cluster, at any address.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use libproc::{ClusterError, Member, Node, Pid};
 use replog::{Log, LogOptions, NodeId, Place, Status, UNKNOWN_ADDRESS};
+use small_code::SortedMap;
 use state::LogStorage;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -202,7 +202,7 @@ impl Replica {
 
     /// Passes the addresses of the other replicas to the log, until another process replaces this one.
     async fn follow_members(&self, instance: u32, task: u64) -> ReplicaEnd {
-        let mut known = BTreeMap::new();
+        let mut known = SortedMap::new();
         loop {
             let changed = self.node.members_when(|all| members::replicas(all) != known);
             let all = changed.await;

@@ -4,7 +4,7 @@
 //! The instance has an outbox process for each feed, and each of the two exits when the other does. So no event is
 //! missed silently: after any failure the subscribers are disconnected, and join again through a new feed.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use libproc::prelude::*;
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
+use small_code::SortedMap;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -182,7 +183,7 @@ struct Feed {
     link: Option<(Pid<Hosting>, Upid)>,
     /// Requests that wait for the outbox.
     waiting: Vec<(u64, Box<Request>)>,
-    sinks: BTreeMap<u64, Sink>,
+    sinks: SortedMap<u64, Sink>,
 }
 
 impl Feed {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use libproc::Node;
 use parking_lot::Mutex;
+use small_code::{SortedMap, SortedSet};
 use state::Storage;
 
 use crate::forms::level::SharedLevel;
@@ -50,9 +51,9 @@ pub(crate) struct EntityStore {
     pub(crate) needs_full_lease: AtomicBool,
     pub(crate) sightings: Mutex<Sightings>,
     /// Known locations of entities, by kind.
-    routers: Mutex<BTreeMap<&'static str, Arc<Router>>>,
+    routers: Mutex<SortedMap<&'static str, Arc<Router>>>,
     /// Last known content of the variables that [`Names::removed`](crate::forms::record::Names::removed) names.
-    pub(crate) removed: Mutex<BTreeMap<String, Removed>>,
+    pub(crate) removed: Mutex<SortedMap<String, Removed>>,
     /// Time of the last [conflict](EntityStore::note_lost_creation). `None`: there was none.
     pub(crate) lost_creation: Mutex<Option<tokio::time::Instant>>,
     /// Names of the records with a [refusal](EntityStore::note_refusal).
@@ -60,11 +61,11 @@ pub(crate) struct EntityStore {
     /// See [`EntityStore::read_constraints`].
     pub(crate) constraints: Arc<Constraints>,
     /// Kinds whose version this node has [noted](EntityStore::note_version) in the store.
-    pub(crate) noted: Mutex<BTreeSet<&'static str>>,
+    pub(crate) noted: Mutex<SortedSet<&'static str>>,
     /// The [warnings about names](crate::instance::naming) that this node has logged, each after its kind.
-    pub(crate) warned: Mutex<BTreeSet<(&'static str, &'static str)>>,
+    pub(crate) warned: Mutex<SortedSet<(&'static str, &'static str)>>,
     /// The changes that the last successful check has accepted, by kind.
-    pub(crate) accepted: Mutex<BTreeMap<&'static str, Arc<Accepted>>>,
+    pub(crate) accepted: Mutex<SortedMap<&'static str, Arc<Accepted>>>,
     /// Held while a post [runs alone](crate::instance::posts::attempts).
     pub(crate) counted_post: tokio::sync::Mutex<()>,
     /// The last result of [`EntityStore::outcome_of`]. The receivers of an outcome share one read and one copy.

@@ -1,10 +1,10 @@
 //! Erases the values of stored replies when their entity is deleted, because they are copies of its data. Their ids
 //! remain, so a repeat is not handled again.
 
-use futures_util::future::try_join_all;
 use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
+use crate::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.

@@ -12,12 +12,12 @@ mod timers;
 mod whole_state;
 mod work;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use delivery::RequestId;
 use serde_bytes::ByteBuf;
+use small_code::{SortedMap, SortedSet};
 use state::{Change, Version};
 
 use crate::forms::fingerprint::Fingerprint;
@@ -147,9 +147,9 @@ pub(crate) struct Stored {
     pub(crate) due: Option<(u64, Version)>,
     pub(crate) json: Option<Version>,
     /// The entries in indexes.
-    pub(crate) indexed: BTreeMap<String, Version>,
+    pub(crate) indexed: SortedMap<String, Version>,
     /// The entries in the queue of tasks, by their ids.
-    pub(crate) tasks: BTreeMap<String, Version>,
+    pub(crate) tasks: SortedMap<String, Version>,
     pub(crate) sizes: Sizes,
 }
 
@@ -193,7 +193,7 @@ pub(crate) struct Write {
     /// Names and record of the entity if the write removes it. `changes` then lack the record.
     pub(crate) removes: Option<Box<(Names, Record, Erase)>>,
     /// Kinds and keys of the entities to which it posts.
-    pub(crate) receivers: BTreeSet<(&'static str, String)>,
+    pub(crate) receivers: SortedSet<(&'static str, String)>,
 }
 
 impl Write {
@@ -648,7 +648,7 @@ impl Journal {
         &self,
         stored: &Stored,
         mut changes: Vec<Change>,
-        receivers: BTreeSet<(&'static str, String)>,
+        receivers: SortedSet<(&'static str, String)>,
     ) -> Write {
         let names = &self.names;
         let expunge = |name, expected| Change::Expunge { name, expected };

@@ -4,13 +4,13 @@ mod delays;
 pub(crate) mod pings;
 pub(crate) mod renewing;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use libproc::Node;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 use state::{Change, Entry, Storage, StorageError, Version};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -222,7 +222,7 @@ pub(crate) fn expiry_of(lease: &Entry) -> Duration {
 
 /// Leases of other nodes: the last version seen, and when it was first seen.
 #[derive(Debug, Default)]
-pub(crate) struct Sightings(BTreeMap<String, (Version, Instant)>);
+pub(crate) struct Sightings(SortedMap<String, (Version, Instant)>);
 
 impl Sightings {
     /// Returns true if a lease with this version has expired, for its owner too. Requires that the

@@ -1,18 +1,18 @@
 //! The list of all leases, which every host watches. So the wait for an expired lease begins when
 //! its node is lost, and not when somebody asks for one of its entities.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
 use libproc::{Node, Upid};
+use small_code::{SortedMap, SortedSet};
 use state::{Entry, StorageError, Version};
 use tokio::sync::watch::Sender;
 use tokio::time::{Instant, sleep};
 
 use crate::forms::record::{decode, encode, set};
+use crate::joining::{join_all, try_join_all};
 use crate::routing::{lost, rendezvous};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::{Lease, LeaseContent, RENEWALS, is_over, live, pings, probe};
@@ -29,7 +29,7 @@ const FIRST_LEASE: Duration = Duration::from_millis(20);
 const PING: Duration = Duration::from_millis(300);
 
 /// Lease ids, with the address of the node that holds each.
-type List = BTreeMap<String, SocketAddr>;
+type List = SortedMap<String, SocketAddr>;
 
 /// Adds the lease of this node to the list, and watches the others. Never returns.
 pub(crate) async fn watch(
@@ -187,7 +187,7 @@ pub(crate) async fn renewing(
             after.filter(|after| is_quiet || after.version != before.version).map(|_| address),
         )
     });
-    let addresses: BTreeSet<_> = try_join_all(renewed).await?.into_iter().flatten().collect();
+    let addresses: SortedSet<_> = try_join_all(renewed).await?.into_iter().flatten().collect();
     Ok(addresses.into_iter().collect())
 }
 
@@ -237,7 +237,7 @@ pub(crate) async fn stamp(entity_store: &EntityStore) -> Result<u64, StorageErro
 /// Returns the leases that the host at `address` watches.
 fn watched(list: &List, own: Option<&Lease>, address: SocketAddr) -> Vec<String> {
     let is_own = |lease: &String| own.is_some_and(|own| own.id == *lease);
-    let hosts: BTreeSet<_> = list.values().copied().chain([address]).collect();
+    let hosts: SortedSet<_> = list.values().copied().chain([address]).collect();
     let watches = |lease: &&String| {
         let order = rendezvous::order(lease, hosts.iter().copied());
         !is_own(lease) && order.iter().take(WATCHERS_MAX).any(|host| *host == address)
@@ -247,6 +247,8 @@ fn watched(list: &List, own: Option<&Lease>, address: SocketAddr) -> Vec<String>
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

@@ -3,10 +3,10 @@
 //! The variable [`STAGE`] records whether a replicated store may be used. It is missing in a new log, and in stores
 //! that need no creation.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use small_code::{SortedMap, SortedSet};
 use state::{Change, Entry, Storage, StorageError, Version};
 use tokio::time::sleep;
 
@@ -64,7 +64,7 @@ struct Plan {
 /// Returns the changes that replace the variables `old` by `new`.
 fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty> {
     // Entities that are running without having stored anything must stop, so their hosts lose their leases.
-    let mut leases = BTreeSet::new();
+    let mut leases = SortedSet::new();
     for entry in old {
         match NotEmpty::of(entry) {
             Some(not_empty) if !is_blank => return Err(not_empty),
@@ -78,7 +78,7 @@ fn plan(old: &[Entry], new: Vec<Entry>, is_blank: bool) -> Result<Plan, NotEmpty
     let revoked = old.iter().filter(|entry| leases.contains(&entry.name));
     let pause = revoked.clone().map(lease::expiry_of).max().unwrap_or_default();
     let replaced = old.iter().filter(|entry| is_saved(&entry.name)).chain(revoked);
-    let mut replaced: BTreeMap<&str, Version> =
+    let mut replaced: SortedMap<&str, Version> =
         replaced.map(|entry| (&*entry.name, entry.version)).collect();
     let mut changes = Vec::new();
     for entry in new.into_iter().filter(|entry| is_saved(&entry.name)) {

@@ -1,14 +1,13 @@
 //! Reads the [overflow](crate::forms::overflow) of a record.
 
-use std::collections::BTreeMap;
-
-use futures_util::future::try_join_all;
+use small_code::SortedMap;
 use state::{Entry, StorageError};
 
 use crate::forms::overflow;
 use crate::forms::record::{Names, Record};
 use crate::forms::task::entry_name;
 use crate::forms::work::StoredWork;
+use crate::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Overflow;
 
@@ -53,7 +52,7 @@ impl EntityStore {
         &self,
         names: &Names,
         record: &Record,
-    ) -> Result<BTreeMap<String, StoredWork>, StorageError> {
+    ) -> Result<SortedMap<String, StoredWork>, StorageError> {
         let mut all = record.work.clone();
         if record.overflow.is_some() {
             for entry in self.overflow_entries(names, usize::MAX).await? {
@@ -71,7 +70,7 @@ impl EntityStore {
         names: &Names,
         record: &Record,
         most: usize,
-    ) -> Result<BTreeMap<String, StoredWork>, StorageError> {
+    ) -> Result<SortedMap<String, StoredWork>, StorageError> {
         let mut listed = record.work.clone();
         if let Some(summary) = &record.overflow {
             let mut entries = self.overflow_entries(names, most).await?;

@@ -1,11 +1,11 @@
 //! The [permits](crate::forms::queued) of steps with a limit of concurrency. An attempt needs the variable of a slot
 //! below the limit, so no more attempts can run than there are slots.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use small_code::{SortedMap, SortedSet};
 use state::{Change, Entry, StorageError, Version};
 use tokio::sync::Notify;
 
@@ -20,9 +20,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// The permits that this node uses or is acquiring. Its other permits in the store are free to be removed.
 #[derive(Default)]
 pub(crate) struct Permits {
-    held: Mutex<BTreeSet<Version>>,
+    held: Mutex<SortedSet<Version>>,
     /// Wakes the host of a kind when a step was queued or a permit was dropped.
-    changed: Mutex<BTreeMap<&'static str, Arc<Notify>>>,
+    changed: Mutex<SortedMap<&'static str, Arc<Notify>>>,
 }
 
 impl Permits {

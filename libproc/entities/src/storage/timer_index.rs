@@ -6,11 +6,11 @@
 
 pub(crate) mod earlier;
 
-use futures_util::future::try_join_all;
 use state::{Change, Storage, StorageError};
 
 use crate::forms::record::{self, Names, Record, decode, due_name, due_prefix, encode};
 use crate::forms::timing::is_set_back;
+use crate::joining::try_join_all;
 
 /// Time before its timer at which an entity is started, in milliseconds.
 pub(crate) const LEAD_MS: u64 = 500;

@@ -1,10 +1,10 @@
 //! Runs alternative attempts concurrently, so that one that hangs does not block the others.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use small_code::SortedMap;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// Time after which the next attempt starts although the previous one still runs, and a failed one is repeated.
@@ -22,7 +22,7 @@ pub(super) async fn race<T, E, F: Future<Output = Result<T, E>>>(
 ) -> Result<T, Vec<E>> {
     let (mut next, end) = (Instant::now(), Instant::now() + precedence);
     let (mut running, mut started) = (FuturesUnordered::new(), 0);
-    let (mut results, mut errors) = (BTreeMap::<usize, T>::new(), BTreeMap::<usize, E>::new());
+    let (mut results, mut errors) = (SortedMap::<usize, T>::new(), SortedMap::<usize, E>::new());
     loop {
         if let Some(first) = results.first_entry() {
             let index = *first.key();

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use small_code::SortedMap;
+
 use super::keywords::{KEYWORDS, Keyword};
 use super::syntax::Written;
 use super::{Result, files, invalid, released};
@@ -43,7 +45,7 @@ impl Environment {
 /// One valid value for each keyword that is set.
 #[derive(Default)]
 pub(super) struct Settings {
-    values: BTreeMap<&'static str, Vec<u8>>,
+    values: SortedMap<&'static str, Vec<u8>>,
     /// True if 0.1.6 accepted the string: see [`released`].
     pub(super) is_released: bool,
     /// Variables and files that libpq would apply, but which could change a released URL.

@@ -48,6 +48,7 @@ use paxos::{
 };
 use rand::Rng;
 use rand::rngs::StdRng;
+use small_code::SortedMap;
 
 use crate::codec::RecordCodec;
 use crate::network::Network;
@@ -75,7 +76,7 @@ pub(crate) struct ReplicaProcess {
     /// Segments that were not verified at startup.
     unread: VecDeque<u64>,
     /// Entries whose records are not durable yet, so readers do not find them in the store.
-    writing: BTreeMap<Position, (WriteNumber, Entry)>,
+    writing: SortedMap<Position, (WriteNumber, Entry)>,
     requests: Requests,
     /// Requests waiting for chosen entries after a position.
     more: Vec<(Position, Answer<Position>)>,
@@ -123,7 +124,7 @@ impl ReplicaProcess {
             store: Some(store),
             pending: Pending::new(damaged),
             unread: unread.into(),
-            writing: BTreeMap::new(),
+            writing: SortedMap::new(),
             requests: Requests::default(),
             more: Vec::new(),
             changes: Vec::new(),

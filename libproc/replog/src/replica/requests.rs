@@ -1,11 +1,11 @@
 //! Requests of clients: appending, reading the end of the log, changing the members.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libproc::prelude::*;
 use libproc::text::Chain;
 use paxos::{Ballot, Change, Failure, Input, Position, Ticket};
+use small_code::SortedMap;
 
 use super::{ReplicaProcess, Tickets, is_ready};
 use crate::error::Refused;
@@ -24,11 +24,11 @@ pub(super) struct Requests {
     tickets: Tickets,
     /// Appends collected in this turn, passed to the protocol at its end.
     pub(super) incoming: Vec<paxos::Append>,
-    writes: BTreeMap<Ticket, Answer<Result<Position, Refused>>>,
-    ends: BTreeMap<Ticket, Answer<Result<Bounds, Refused>>>,
-    changes: BTreeMap<Ticket, Answer<Result<(), Refused>>>,
+    writes: SortedMap<Ticket, Answer<Result<Position, Refused>>>,
+    ends: SortedMap<Ticket, Answer<Result<Bounds, Refused>>>,
+    changes: SortedMap<Ticket, Answer<Result<(), Refused>>>,
     /// Requests to continue the log from this replica, with their results.
-    continuing: BTreeMap<Ticket, (Loss, Answer<Result<Loss, Refused>>)>,
+    continuing: SortedMap<Ticket, (Loss, Answer<Result<Loss, Refused>>)>,
     /// Readers waiting until this replica has learned a position.
     readable: Vec<(Position, Answer<Result<Bounds, Refused>>)>,
     /// Clients that become the writer when a leader is elected.

@@ -13,7 +13,7 @@
 //! | 80.. | 16 bytes per record: number, offset of its frame, size of its body; the highest bit of the size marks metadata |
 //! | last 4 | CRC-32 of everything before |
 
-use std::collections::BTreeMap;
+use small_code::SortedMap;
 
 use super::Key;
 use super::disk::{Disk, read_all};
@@ -47,7 +47,7 @@ pub(super) struct Hint {
 
 impl Hint {
     pub(super) fn new(end: u64, mut records: Vec<Held>) -> Hint {
-        let mut last = BTreeMap::new();
+        let mut last = SortedMap::new();
         for held in &records {
             if let Key::Meta(number) = held.key {
                 last.insert(number, held.offset);

@@ -1,6 +1,6 @@
 //! Index of the records. Slots are mostly consecutive, so they are stored in pages.
 
-use std::collections::BTreeMap;
+use small_code::SortedMap;
 
 use super::Key;
 
@@ -19,8 +19,8 @@ pub(super) struct Location {
 /// Locations of the valid record of each key.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    metas: BTreeMap<u64, Location>,
-    pages: BTreeMap<u64, Vec<Option<Location>>>,
+    metas: SortedMap<u64, Location>,
+    pages: SortedMap<u64, Vec<Option<Location>>>,
 }
 
 impl Index {
@@ -47,7 +47,7 @@ impl Index {
         }
     }
 
-    pub(super) fn metas(&self) -> &BTreeMap<u64, Location> {
+    pub(super) fn metas(&self) -> &SortedMap<u64, Location> {
         &self.metas
     }
 

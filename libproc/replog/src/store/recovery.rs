@@ -1,8 +1,10 @@
 //! Recovery: reads the files of a store, some of which may be damaged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
+
+use small_code::{SortedMap, SortedSet};
 
 use super::Key;
 use super::disk::{Disk, read_all};
@@ -112,10 +114,10 @@ pub(super) struct Walk<'a> {
     /// Numbers of the existing segments.
     pub(super) numbers: Vec<u64>,
     /// Numbers of the segments that have hints.
-    pub(super) hints: BTreeSet<u64>,
+    pub(super) hints: SortedSet<u64>,
     pub(super) watermark: u64,
     /// The last segments, which were read to find the watermark.
-    scans: BTreeMap<u64, Loaded>,
+    scans: SortedMap<u64, Loaded>,
 }
 
 struct Loaded {
@@ -186,7 +188,7 @@ impl<'a> Walk<'a> {
             numbers,
             hints: names.iter().filter_map(|name| hint::number(name)).collect(),
             watermark: superblock.watermark,
-            scans: BTreeMap::new(),
+            scans: SortedMap::new(),
         };
         walk.find_watermark()?;
         walk.reject_impossible_numbers()?;
@@ -262,7 +264,7 @@ impl<'a> Walk<'a> {
         &mut self,
         pass: Pass,
         mut part: impl FnMut(u64, Part),
-    ) -> Result<BTreeMap<u64, Shape>, StoreError> {
+    ) -> Result<SortedMap<u64, Shape>, StoreError> {
         let family = self.superblock.family;
         if self.slots == 0 || self.superblock.doubt > 0 {
             // The superblock may have contained the only copy of the latest watermark, so any data
@@ -273,9 +275,9 @@ impl<'a> Walk<'a> {
         let durable = self.watermark.checked_sub(1);
         let durable = durable.map(|position| family.place(position).0);
         let Some(last) = last.max(durable) else {
-            return Ok(BTreeMap::new());
+            return Ok(SortedMap::new());
         };
-        let mut shapes = BTreeMap::new();
+        let mut shapes = SortedMap::new();
         let mut torn = false;
         for number in self.superblock.first..=last {
             if !self.numbers.contains(&number) {

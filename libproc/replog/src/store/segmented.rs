@@ -6,10 +6,12 @@ mod plan;
 mod prepare;
 mod reader;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+
+use small_code::{SortedMap, SortedSet};
 
 use super::disk::{Disk, DiskFile};
 use super::error::{StoreError, is_full};
@@ -41,9 +43,9 @@ pub struct SegmentedStore {
     /// Current metadata, written again at the beginning of each segment.
     metas: BTreeMap<u64, Vec<u8>>,
     /// For each segment, its highest slot plus one.
-    tops: BTreeMap<u64, u64>,
+    tops: SortedMap<u64, u64>,
     /// Segments that contain damage not yet handled by the replica. They are not deleted.
-    damaged: BTreeSet<u64>,
+    damaged: SortedSet<u64>,
     /// True if the metadata may be older than the lost data. It is then written again only after
     /// the replica has handled the damage, because writing it would make it look up to date.
     owes_metas: bool,
@@ -70,7 +72,7 @@ impl SegmentedStore {
             Key::Meta(number) => Some((number, record.body.len())),
             Key::Slot(_) => None,
         });
-        let mut metas = BTreeMap::new();
+        let mut metas = SortedMap::new();
         for (number, length) in kept.chain(added) {
             let longest = metas.entry(number).or_insert(length);
             *longest = length.max(*longest);

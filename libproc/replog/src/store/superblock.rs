@@ -11,6 +11,8 @@
 //! | 88..96 | position below which the replica has handled all damage |
 //! | 96..104 | 1 if a previous superblock was lost, and the damage has not been handled since |
 
+use small_code::SortIndirect as _;
+
 use super::StoreError;
 use super::disk::DiskFile;
 use super::frame::u64_at;
@@ -54,7 +56,7 @@ impl Superblock {
     pub(super) fn file(&self) -> Vec<u8> {
         let next = Superblock { sequence: self.sequence + 1, ..*self };
         let mut slots = [*self, next];
-        slots.sort_by_key(|slot| slot.sequence % 2);
+        slots.sort_indirect_by_key(|slot| slot.sequence % 2);
         slots.iter().flat_map(Superblock::slot).collect()
     }
 

@@ -1,11 +1,12 @@
 //! Stores which processes are in which group, on this node and on others, and who is subscribed to
 //! changes.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use actix::Message;
+use small_code::{SortedMap, SortedSet};
 
 use crate::by_number::ByNumber;
 use crate::pid::Upid;
@@ -41,10 +42,10 @@ type Notify = Box<dyn Fn(GroupEvent) + Send>;
 
 #[derive(Default)]
 pub(crate) struct Groups {
-    local: BTreeMap<Entry, Handle>,
+    local: SortedMap<Entry, Handle>,
     /// Groups of each local process.
-    joined: HashMap<Handle, BTreeSet<Entry>>,
-    remote: BTreeMap<SocketAddr, BTreeSet<Entry>>,
+    joined: HashMap<Handle, SortedSet<Entry>>,
+    remote: SortedMap<SocketAddr, SortedSet<Entry>>,
     subscribers: HashMap<Arc<str>, ByNumber<Handle, Notify>>,
     /// Called for every local change if there are other members to notify.
     pub(crate) spread: Option<Box<dyn Fn(Entry) + Send>>,
@@ -144,7 +145,7 @@ impl Groups {
         left: Vec<Entry>,
     ) {
         let mut entries = self.remote.remove(&address).unwrap_or_default();
-        let joined: BTreeSet<Entry> = joined.into_iter().collect();
+        let joined: SortedSet<Entry> = joined.into_iter().collect();
         let left: Vec<Entry> =
             if reset { entries.difference(&joined).cloned().collect() } else { left };
         for entry in left {

@@ -5,12 +5,12 @@
 //! memberships, and then receives each change as a message that it must acknowledge. After a broken
 //! connection it starts over, so no change is lost.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, Handler};
+use small_code::{SortedMap, SortedSet};
 
 use super::membership::Entry;
 use super::{GROUP_ENTRIES_MAX, valid_name};
@@ -43,7 +43,7 @@ crate::protocol! {
 }
 
 pub(crate) struct GroupsProcess {
-    followers: BTreeMap<Upid, Follower>,
+    followers: SortedMap<Upid, Follower>,
     /// Number of followers so far. Distinguishes late answers from current ones.
     count: u64,
 }
@@ -57,7 +57,7 @@ struct Follower {
 
 enum Pending {
     Everything,
-    Changes(BTreeSet<Entry>),
+    Changes(SortedSet<Entry>),
 }
 
 fn groups_at(address: SocketAddr) -> Pid<Grouping> {
@@ -66,7 +66,7 @@ fn groups_at(address: SocketAddr) -> Pid<Grouping> {
 
 impl GroupsProcess {
     pub(crate) fn new() -> GroupsProcess {
-        GroupsProcess { followers: BTreeMap::new(), count: 0 }
+        GroupsProcess { followers: SortedMap::new(), count: 0 }
     }
 
     /// Queues a change for all followers.
@@ -95,7 +95,7 @@ impl GroupsProcess {
             return;
         }
         follower.acknowledged = true;
-        let none = Pending::Changes(BTreeSet::new());
+        let none = Pending::Changes(SortedSet::new());
         let pending = std::mem::replace(&mut follower.pending, none);
         let state = ctx.node().cluster_state().lock();
         let (reset, (joined, left)) = match pending {

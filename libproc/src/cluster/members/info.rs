@@ -1,8 +1,7 @@
 //! Information that cluster members publish: name, role, and custom entries.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 /// Maximum length of a member's name, role or keys, in bytes.
 pub const WORD_MAX: usize = 64;
@@ -25,7 +24,7 @@ pub const INFO_MAX: usize = 1024;
 pub struct MemberInfo {
     name: Box<str>,
     role: Box<str>,
-    entries: BTreeMap<Box<str>, Box<str>>,
+    entries: SortedMap<Box<str>, Box<str>>,
 }
 
 impl MemberInfo {

@@ -1,10 +1,10 @@
 //! The cluster members as known to this node, and the subscribers to changes.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use actix::Message;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 use super::identity::Identity;
 use super::info::MemberInfo;
@@ -44,7 +44,7 @@ type Notify = Box<dyn Fn(MemberEvent) + Send>;
 
 #[derive(Default)]
 pub(crate) struct View {
-    members: BTreeMap<SocketAddr, Member>,
+    members: SortedMap<SocketAddr, Member>,
     subscribers: ByNumber<Handle, Notify>,
 }
 

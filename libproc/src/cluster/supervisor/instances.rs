@@ -2,10 +2,10 @@
 //!
 //! The node keeps this list, so that it outlives a supervisor that is restarted.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 use crate::cluster::life::Life;
@@ -25,7 +25,7 @@ fn key_of(supervisor: &Upid, child: &str) -> Key {
 
 /// The instances whose end is not confirmed.
 #[derive(Default)]
-pub(crate) struct Orphans(Mutex<BTreeMap<Key, Orphan>>);
+pub(crate) struct Orphans(Mutex<SortedMap<Key, Orphan>>);
 
 #[derive(Clone)]
 struct Orphan {

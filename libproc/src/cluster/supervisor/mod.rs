@@ -12,11 +12,11 @@ mod tree;
 #[cfg(test)]
 mod tree_tests;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand10::rngs::StdRng;
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 pub(crate) use instances::Orphans;
 pub use spec::{Backoff, ChildSpec, Restart};
@@ -149,9 +149,9 @@ pub enum ChildState {
 pub struct Supervisor {
     tree: Tree,
     /// By their number in the tree.
-    children: BTreeMap<usize, SupervisedChild>,
+    children: SortedMap<usize, SupervisedChild>,
     /// Creates children that are added at run time, by kind.
-    recipes: BTreeMap<String, Recipe>,
+    recipes: SortedMap<String, Recipe>,
     waiting: Vec<Answer<()>>,
     /// Pending answers to [`AwaitChildren`].
     awaiting_children: Vec<Answer<Vec<ChildStatus>>>,
@@ -163,8 +163,8 @@ impl Supervisor {
         let limit = Limit { restarts: RESTARTS, within: WITHIN };
         Supervisor {
             tree: Tree::new(strategy, limit),
-            children: BTreeMap::new(),
-            recipes: BTreeMap::new(),
+            children: SortedMap::new(),
+            recipes: SortedMap::new(),
             waiting: Vec::new(),
             awaiting_children: Vec::new(),
             chance: cluster::rng(),

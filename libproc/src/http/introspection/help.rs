@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use serde::Serialize;
+use small_code::SortIndirect as _;
 use tokio::sync::oneshot;
 
 use super::super::route::{Call, RouteLine, What};
@@ -55,7 +56,7 @@ pub(super) async fn all(node: &Node, query: &Query, request: &Parts) -> Page {
         processes.extend(ids.into_iter().map(of));
     }
     processes.retain(|process| !process.routes.is_empty());
-    processes.sort_by(|one, other| one.id.cmp(&other.id));
+    processes.sort_indirect_by(|one, other| one.id.cmp(&other.id));
     let ours = |(path, help): (&str, &'static str)| RouteLine {
         method: "GET".to_owned(),
         path: format!("/{path}"),

@@ -13,13 +13,13 @@
 //! it is damage, and one above it is a torn write. The watermark reaches the disk with the next flush. It lies in one
 //! sector, which a disk writes atomically.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use replog::store::frame::{self, Kind};
 use replog::store::{DiskFile, Key};
+use small_code::SortedMap;
 
 use crate::{Change, Version};
 
@@ -32,7 +32,7 @@ pub(super) const END: usize = 1 << 20;
 const GROUP_MAX: usize = END / 2;
 
 /// The version and the value of each variable that has changed since the last checkpoint. `None`: it was removed.
-pub(super) type Recent = BTreeMap<String, Option<Bytes>>;
+pub(super) type Recent = SortedMap<String, Option<Bytes>>;
 
 /// The writing end of the log.
 pub(super) struct Wal {

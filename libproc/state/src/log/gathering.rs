@@ -1,9 +1,8 @@
 //! Reassembles messages from their pieces.
 
-use std::collections::BTreeMap;
-
 use bytes::{Bytes, BytesMut};
 use replog::Position;
+use small_code::SortedMap;
 
 use super::COMMIT_MAX;
 use super::record::{Kind, Piece};
@@ -15,7 +14,7 @@ const GATHERED_MAX: usize = 2 * COMMIT_MAX;
 /// Incomplete messages of a session, by message number.
 #[derive(Default)]
 pub(super) struct Gathering {
-    messages: BTreeMap<u64, Pieces>,
+    messages: SortedMap<u64, Pieces>,
     bytes: usize,
 }
 

@@ -1,12 +1,13 @@
 //! Sessions: a session is a period in which this storage is the writer. It tracks the entries that
 //! were sent and their outcome.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use replog::{LogError, Position, Refused, Writer};
+use small_code::SortedMap;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -31,7 +32,7 @@ pub(super) struct Inner {
     /// True if this storage was the writer and has been replaced by another one, or lost the leader
     /// of the log.
     pub(super) superseded: bool,
-    awaited: BTreeMap<(SessionId, u64), Awaited>,
+    awaited: SortedMap<(SessionId, u64), Awaited>,
 }
 
 /// A period in which this storage is the writer.
@@ -93,7 +94,7 @@ impl Inner {
             damage: None,
             session: None,
             superseded: false,
-            awaited: BTreeMap::new(),
+            awaited: SortedMap::new(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 use super::{MAGIC, Snapshot, SnapshotError, SnapshotInfo, VERSION};
 use crate::{Entry, Version};
@@ -12,7 +12,7 @@ use crate::{Entry, Version};
 /// Writes the file of a [`Snapshot`].
 pub struct SnapshotWriter<W> {
     output: W,
-    sum: Sha256,
+    sum: Context,
     /// Number of variables that must still be added.
     left: u64,
 }
@@ -24,7 +24,7 @@ impl<W: Write> SnapshotWriter<W> {
     /// When `output` cannot be written.
     pub fn new(output: W, info: &SnapshotInfo, count: u64) -> io::Result<SnapshotWriter<W>> {
         let info = rmp_serde::to_vec_named(info).map_err(io::Error::other)?;
-        let mut writer = SnapshotWriter { output, sum: Sha256::new(), left: count };
+        let mut writer = SnapshotWriter { output, sum: Context::new(&SHA256), left: count };
         let length = (info.len() as u32).to_le_bytes();
         writer.put(&[MAGIC, &VERSION.to_le_bytes(), &length, &info, &count.to_le_bytes()])?;
         Ok(writer)
@@ -49,7 +49,7 @@ impl<W: Write> SnapshotWriter<W> {
         if self.left > 0 {
             return Err(wrong_count());
         }
-        self.output.write_all(&self.sum.finalize())?;
+        self.output.write_all(self.sum.finish().as_ref())?;
         self.output.flush()?;
         Ok(self.output)
     }
@@ -70,7 +70,7 @@ fn wrong_count() -> io::Error {
 /// without an error.
 pub struct SnapshotReader<R> {
     input: R,
-    sum: Sha256,
+    sum: Context,
     info: SnapshotInfo,
     /// Number of variables that were not read yet. `None`: the iterator has ended.
     left: Option<u64>,
@@ -92,7 +92,7 @@ impl<R: Read> SnapshotReader<R> {
     /// # Errors
     /// When `input` cannot be read, or is not a snapshot of a known version.
     pub fn new(input: R) -> Result<SnapshotReader<R>, SnapshotError> {
-        let (sum, info) = (Sha256::new(), SnapshotInfo::default());
+        let (sum, info) = (Context::new(&SHA256), SnapshotInfo::default());
         let mut reader = SnapshotReader { input, sum, info, left: None };
         let magic = reader.up_to(MAGIC.len() as u64)?;
         if magic.is_empty() || !MAGIC.starts_with(&magic) {
@@ -151,8 +151,8 @@ impl<R: Read> SnapshotReader<R> {
     }
 
     fn check_end(&mut self) -> Result<(), SnapshotError> {
-        let expected = self.sum.clone().finalize();
-        match self.array::<32>()?[..] == expected[..] && self.up_to(1)?.is_empty() {
+        let expected = self.sum.clone().finish();
+        match self.array::<32>()?[..] == *expected.as_ref() && self.up_to(1)?.is_empty() {
             true => Ok(()),
             false => Err(SnapshotError::Damaged),
         }

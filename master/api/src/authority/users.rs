@@ -5,8 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use small_code::Collect;
 use types::Role;
-use types::small_code::Collect;
 
 use crate::access::{Grant, GrantChanges, Level, Object, Permission, Refusal, Rules, check_grants};
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use small_code::Collect;
 use types::VolumeService;
-use types::small_code::Collect;
 
 use super::{NamedVolume, Refusal, Wanted, WantedVolume};
 

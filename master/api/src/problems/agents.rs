@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::{Facts, Problem, SHARES_USER, SYNC, Severity, Subject, clock, group};
 use crate::clock::elapsed;

@@ -2,7 +2,7 @@
 
 use program_health::{Health, Instances, judge};
 use serde::{Deserialize, Serialize};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{FrameworkId, Role};
 
 use super::{Facts, Problem, SchedulerReport, Severity, StoreReport, StoreState};

@@ -1,6 +1,6 @@
 //! Problems of masters.
 
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::{Facts, Problem, SYNC, Subject, clock, group};
 use crate::certificates::expires_soon;

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 use types::{FrameworkId, Role, TaskRequest};
 
 use crate::clock::elapsed;

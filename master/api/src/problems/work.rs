@@ -1,6 +1,6 @@
 //! Problems of the services, jobs and volumes that schedulers report.
 
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::{Facts, Problem, Subject, group};
 use crate::clock::elapsed;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::Collect;
 use types::{FrameworkId, Role};
 
 use super::{Backend, Routes, Service, ServicePort, digest};

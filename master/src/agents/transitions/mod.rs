@@ -7,9 +7,8 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use libproc::Upid;
+use small_code::SortedMap;
 use types::AgentId;
 
 use crate::agents::backlog::Backlog;
@@ -132,7 +131,7 @@ pub(crate) struct Begun<R> {
 /// All transitions in progress.
 #[derive(Debug)]
 pub(crate) struct Transitions<R> {
-    by_number: BTreeMap<u64, (AgentKey, Transition<R>)>,
+    by_number: SortedMap<u64, (AgentKey, Transition<R>)>,
     by_id: Index<AgentId>,
     by_address: Index<Upid>,
     /// Returns that the registry has stored.
@@ -143,9 +142,9 @@ pub(crate) struct Transitions<R> {
 impl<R> Transitions<R> {
     pub(crate) fn new() -> Self {
         Self {
-            by_number: BTreeMap::new(),
-            by_id: Index(BTreeMap::new()),
-            by_address: Index(BTreeMap::new()),
+            by_number: SortedMap::new(),
+            by_id: Index(SortedMap::new()),
+            by_address: Index(SortedMap::new()),
             unmerged: Backlog::default(),
             last_number: 0,
         }
@@ -240,7 +239,7 @@ impl<R> Transitions<R> {
 
 /// Numbers of transitions by a key that not all of them have.
 #[derive(Debug)]
-struct Index<K>(BTreeMap<K, Vec<u64>>);
+struct Index<K>(SortedMap<K, Vec<u64>>);
 
 impl<K: Ord + Clone> Index<K> {
     fn get(&self, key: Option<&K>) -> &[u64] {

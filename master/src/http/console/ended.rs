@@ -1,13 +1,12 @@
 //! Ended tasks: those that the first event for a console contains, and lists for single pages.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use api::authentication::Realm;
 use libproc::http::{Request, Response};
 use libproc::prelude::Context;
 use mesos_api::target::parameter;
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap};
 use types::{Task, TaskState};
 
 use super::overview::write_tasks;
@@ -56,7 +55,7 @@ pub(super) fn chosen<'s>(
 
 /// Selects failures of a day, the latest success beside them, and everything that has just ended.
 fn select<'s, T>(ended: impl Iterator<Item = Ended<'s, T>>, now_ms: u64) -> Vec<T> {
-    let mut alike: BTreeMap<_, Vec<Ended<'s, T>>> = BTreeMap::new();
+    let mut alike: SortedMap<_, Vec<Ended<'s, T>>> = SortedMap::new();
     for task in ended.filter(|task| now_ms.saturating_sub(task.at_ms) < FAILED_MS) {
         alike.entry(task.name).or_default().push(task);
     }

@@ -8,7 +8,7 @@ use libproc::env::unix_ms;
 use libproc::http::{Request, Response};
 use libproc::prelude::Context;
 use mesos_api::target::parameter;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect, SortIndirect};
 use types::{AgentId, Task};
 
 use super::overview::{needs_attention, write_agents, write_tasks};

@@ -9,7 +9,7 @@ use libproc::http::{Answer, Request, Response};
 use libproc::prelude::*;
 use replog::ReplicaStatus;
 use serde::Serialize;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use crate::http::v0;
 use crate::process::MasterProcess;

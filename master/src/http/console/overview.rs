@@ -4,7 +4,7 @@
 //! gets sums, the tasks of small frameworks, and tasks that need attention. It requests the [others](super::found) for
 //! the page that shows them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::authentication::Realm;
 use libproc::env::unix_ms;
@@ -14,7 +14,7 @@ use mesos_api::Message as _;
 use mesos_api::convert::told;
 use mesos_api::target::parameter;
 use serde::Serialize;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedMap, SortedSet};
 use types::{AgentId, FrameworkId, Task, TaskState};
 
 use super::ended::chosen;
@@ -153,9 +153,9 @@ struct Totals<'s> {
     machines: usize,
     /// Resources of these agents.
     resources: Amounts,
-    frameworks: BTreeMap<&'s str, FrameworkTotals>,
+    frameworks: SortedMap<&'s str, FrameworkTotals>,
     /// Used resources by role.
-    roles: BTreeMap<&'s str, Amounts>,
+    roles: SortedMap<&'s str, Amounts>,
 }
 
 #[derive(Serialize)]
@@ -186,9 +186,9 @@ impl<'s> Selection<'s> {
         let sizes = cluster.frameworks().map(|it| (&it.id, it.tasks().len()));
         let whole = smallest(sizes, tasks_max);
         let unsettled = unsettled_agents(cluster);
-        let failed = ended.iter().map(|entry| name_of(&entry.task)).collect_set();
+        let failed = ended.iter().map(|entry| name_of(&entry.task)).collect::<SortedSet<_>>();
         // The latest task with the name of one that has ended: it may have replaced that one.
-        let mut latest: BTreeMap<_, &TaskEntry> = BTreeMap::new();
+        let mut latest: SortedMap<_, &TaskEntry> = SortedMap::new();
         let (mut tasks, mut noticed, now_ms) = (Vec::new(), 0, unix_ms());
         for framework in cluster.frameworks() {
             let is_whole = whole.contains(&framework.id);
@@ -250,17 +250,17 @@ fn name_of(task: &Task) -> (&FrameworkId, &str) {
 }
 
 /// Returns the agents whose tasks need attention: they are being drained, or have lost their connection.
-fn unsettled_agents(cluster: &ClusterState) -> BTreeSet<&AgentId> {
+fn unsettled_agents(cluster: &ClusterState) -> SortedSet<&AgentId> {
     let unsettled = cluster.agents().filter(|agent| {
         let deactivation = cluster.deactivation(&agent.id);
         !agent.connected || deactivation.is_some_and(Deactivation::is_draining)
     });
-    unsettled.map(|agent| &agent.id).collect_set()
+    unsettled.map(|agent| &agent.id).collect::<SortedSet<_>>()
 }
 
 /// Returns the agents of some tasks, and those that are deactivated or have problems.
 fn shown_agents<'s>(cluster: &'s ClusterState, tasks: &[&TaskEntry]) -> Vec<&'s Agent> {
-    let used = tasks.iter().map(|entry| &entry.task.agent_id).collect_set();
+    let used = tasks.iter().map(|entry| &entry.task.agent_id).collect::<SortedSet<_>>();
     let shown = cluster.agents().filter(|agent| {
         let is_deactivated = cluster.deactivation(&agent.id).is_some();
         used.contains(&agent.id) || is_deactivated || !agent.problems.is_empty()
@@ -274,7 +274,7 @@ fn unreachable(cluster: &ClusterState) -> impl Iterator<Item = &TaskEntry> {
 }
 
 /// Returns the frameworks with the fewest tasks that have no more than `max` together.
-fn smallest<F: Ord>(frameworks: impl Iterator<Item = (F, usize)>, max: usize) -> BTreeSet<F> {
+fn smallest<F: Ord>(frameworks: impl Iterator<Item = (F, usize)>, max: usize) -> SortedSet<F> {
     let mut frameworks: Vec<(F, usize)> = frameworks.collect();
     frameworks.sort_indirect_by_key(|(_, tasks)| *tasks);
     let mut sum: usize = 0;
@@ -282,7 +282,7 @@ fn smallest<F: Ord>(frameworks: impl Iterator<Item = (F, usize)>, max: usize) ->
         sum += tasks;
         sum <= max
     });
-    fitting.map(|(framework, _)| framework).collect_set()
+    fitting.map(|(framework, _)| framework).collect::<SortedSet<_>>()
 }
 
 /// Returns whether a task has failed, is unhealthy, or takes long to start or to end.

@@ -1,6 +1,6 @@
 //! Use of the cluster during the last day, in memory. A new master starts without it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use api::access::{Object, Permission};
@@ -10,7 +10,7 @@ use libproc::env::unix_ms;
 use libproc::http::{Answer, Request, Response};
 use libproc::prelude::{Context, Later};
 use serde::Serialize;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{SortIndirect as _, SortedMap};
 use types::{Resources, Role};
 
 use crate::cluster::ClusterState;
@@ -64,8 +64,8 @@ impl Amounts {
 struct Sample {
     at: u64,
     total: Amounts,
-    framework: BTreeMap<String, Amounts>,
-    role: BTreeMap<String, Amounts>,
+    framework: SortedMap<String, Amounts>,
+    role: SortedMap<String, Amounts>,
     running: u64,
     /// Number of tasks that have failed since the master started.
     failed: u64,
@@ -78,7 +78,7 @@ impl Sample {
         for agent in cluster.agents().filter(|agent| agent.connected) {
             total.add(Amounts::of(&agent.info.resources));
         }
-        let (mut framework, mut role) = (BTreeMap::new(), BTreeMap::new());
+        let (mut framework, mut role) = (SortedMap::new(), SortedMap::new());
         let mut running = 0;
         for one in cluster.frameworks() {
             let sums = one.sums();
@@ -173,7 +173,7 @@ impl MasterProcess {
     }
 }
 
-fn add(to: &mut BTreeMap<String, Amounts>, name: &str, more: Amounts) {
+fn add(to: &mut SortedMap<String, Amounts>, name: &str, more: Amounts) {
     match to.get_mut(name) {
         Some(sum) => sum.add(more),
         None => drop(to.insert(name.to_owned(), more)),
@@ -181,11 +181,11 @@ fn add(to: &mut BTreeMap<String, Amounts>, name: &str, more: Amounts) {
 }
 
 /// Returns the largest users by name, and the sum of the others.
-fn largest(all: BTreeMap<String, Amounts>, total: &Amounts) -> BTreeMap<String, Amounts> {
+fn largest(all: SortedMap<String, Amounts>, total: &Amounts) -> SortedMap<String, Amounts> {
     let mut all: Vec<_> = all.into_iter().collect();
     all.sort_indirect_by(|(_, a), (_, b)| b.weight(total).total_cmp(&a.weight(total)));
     let others = all.split_off(all.len().min(NAMED));
-    let mut named = all.into_iter().collect_map();
+    let mut named = all.into_iter().collect::<SortedMap<_, _>>();
     for (_, more) in others {
         add(&mut named, OTHERS, more);
     }
@@ -194,6 +194,8 @@ fn largest(all: BTreeMap<String, Amounts>, total: &Amounts) -> BTreeMap<String, 
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     fn cpus(cpus: f32) -> Amounts {

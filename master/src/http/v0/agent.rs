@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mesos_api as v1;
 use mesos_api::convert::{ResourceFormat, resources_for};
 use serde::Serialize;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{Resources, Role};
 
 use super::flat::{AttributesByName, Flat, seconds};
@@ -45,7 +45,7 @@ pub(super) struct AgentView<'a> {
 pub(super) struct AgentDetails<'a> {
     #[serde(flatten)]
     view: AgentView<'a>,
-    reserved_resources_full: BTreeMap<String, Vec<v1::Resource>>,
+    reserved_resources_full: SortedMap<String, Vec<v1::Resource>>,
     unreserved_resources_full: Vec<v1::Resource>,
     used_resources_full: Vec<v1::Resource>,
     offered_resources_full: Vec<v1::Resource>,
@@ -128,7 +128,7 @@ impl<'a> AgentDetails<'a> {
         Self {
             reserved_resources_full: reserved
                 .map(|(role, resources)| (role.to_string(), detailed(resources)))
-                .collect_map(),
+                .collect::<SortedMap<_, _>>(),
             unreserved_resources_full: detailed(&view.unreserved_resources),
             used_resources_full: used_resources(agent, cluster),
             offered_resources_full: offered_resources(agent, cluster),

@@ -1,9 +1,9 @@
 //! Options of the master, under the names of the flags of Apache Mesos.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::authentication::{Authentication, Realm};
+use small_code::SortedMap;
 use types::{ResourceQuantities, format_duration};
 
 use crate::options::Options;
@@ -11,7 +11,7 @@ use crate::process::MasterProcess;
 use crate::secrets::SecretStorage;
 
 /// Values by flag.
-type Flags = BTreeMap<&'static str, String>;
+type Flags = SortedMap<&'static str, String>;
 
 impl MasterProcess {
     /// Returns the options of the master as flags.

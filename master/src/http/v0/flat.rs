@@ -1,10 +1,8 @@
 //! Resources and attributes in the format from before the v1 API: one value for each name.
 
-use std::collections::BTreeMap;
-
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{AttributeValue, Attributes, ResourceName, Resources, Scalar, Value};
 
 /// Resources that are listed even if there are none.
@@ -21,9 +19,9 @@ pub(super) fn serialize<S: Serializer>(all: &Resources, serializer: S) -> Result
 
 impl Serialize for Flat<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut amounts: BTreeMap<&ResourceName, Scalar> = BTreeMap::new();
+        let mut amounts: SortedMap<&ResourceName, Scalar> = SortedMap::new();
         amounts.extend(ALWAYS.iter().map(|name| (name, Scalar::default())));
-        let mut others: BTreeMap<&ResourceName, Value> = BTreeMap::new();
+        let mut others: SortedMap<&ResourceName, Value> = SortedMap::new();
         for resource in self.0 {
             match (&resource.value, others.get_mut(&resource.name)) {
                 (Value::Scalar(amount), _) => {
@@ -61,7 +59,7 @@ impl Serialize for AttributesByName<'_> {
             .0
             .iter()
             .map(|attribute| (attribute.name.as_str(), &attribute.value))
-            .collect_map();
+            .collect::<SortedMap<_, _>>();
         let mut map = serializer.serialize_map(Some(by_name.len()))?;
         for (name, value) in by_name {
             match value {

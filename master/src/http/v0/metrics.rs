@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use libproc::{Node, Pid, Upid};
 use mesos_api as v1;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{ResourceName, Resources, Scalar, Source, TaskState};
 
 use super::task;
@@ -140,11 +140,11 @@ impl MasterProcess {
 
 impl Metering {
     /// Returns the selected metrics of the master and its node. Yields to the work on other pages.
-    pub(in crate::http) async fn values(self, page: &mut Page) -> BTreeMap<String, f64> {
+    pub(in crate::http) async fn values(self, page: &mut Page) -> SortedMap<String, f64> {
         let Wanted { prefix, patience } = &self.wanted;
         let numbers = self.node.daemon().numbers(prefix, *patience).await.into_iter();
         let numbers = numbers.filter_map(|(name, number)| Some((name, number.as_f64()?)));
-        let mut values = numbers.collect_map();
+        let mut values = numbers.collect::<SortedMap<_, _>>();
         self.rename_log(&mut values).await;
         complete_times(&mut values);
         self.count_letters(&mut values);
@@ -201,7 +201,7 @@ impl Metering {
             let name = task::name(state).trim_start_matches("TASK_");
             format!("tasks_{}", name.to_lowercase())
         };
-        let mut living: BTreeMap<TaskState, u64> = GAUGES.map(|state| (state, 0)).into();
+        let mut living: SortedMap<TaskState, u64> = GAUGES.map(|state| (state, 0)).into();
         for framework in self.snapshot.cluster.frameworks() {
             page.work(LOOK * framework.tasks().len()).await;
             for (state, tasks) in &framework.sums().states {
@@ -238,7 +238,7 @@ impl Metering {
     }
 
     /// Adds resources as the allocator counts them, including offered ones.
-    fn measure_allocations(&self, values: &mut BTreeMap<String, f64>) {
+    fn measure_allocations(&self, values: &mut SortedMap<String, f64>) {
         let cluster = &self.snapshot.cluster;
         let total: Resources = cluster.agents().map(|agent| &agent.info.resources).sum();
         let used: Resources = cluster.agents().map(|agent| agent.used()).sum();
@@ -256,7 +256,7 @@ impl Metering {
 
     /// Adds the share and the number of offer filters of each role, if the allocator answers in
     /// time.
-    async fn measure_roles(&self, values: &mut BTreeMap<String, f64>) {
+    async fn measure_roles(&self, values: &mut SortedMap<String, f64>) {
         let allocator = self.allocator.clone().map(Pid::<Allocating>::assume);
         let Some(allocator) = allocator.filter(|_| self.wants("allocator/mesos/")) else {
             return;
@@ -271,7 +271,7 @@ impl Metering {
     }
 
     /// Adds the metrics of the replicated log under the names of Apache Mesos.
-    async fn rename_log(&self, values: &mut BTreeMap<String, f64>) {
+    async fn rename_log(&self, values: &mut SortedMap<String, f64>) {
         for name in LOG.iter().filter(|name| self.wants(name)) {
             let shown = name.trim_start_matches("registrar/");
             let number = match values.get(shown) {
@@ -287,7 +287,7 @@ impl Metering {
     }
 
     /// Adds the lengths of queues, and the numbers of the registrar.
-    fn count_letters(&self, values: &mut BTreeMap<String, f64>) {
+    fn count_letters(&self, values: &mut SortedMap<String, f64>) {
         let of = |letters: &BTreeMap<&str, usize>, kind: fn(&str) -> bool| {
             let counts = letters.iter().filter(|(name, _)| kind(name));
             counts.map(|(_, count)| *count).sum::<usize>() as f64
@@ -311,7 +311,7 @@ impl Metering {
         }
     }
 
-    async fn measure_frameworks(&self, values: &mut BTreeMap<String, f64>, page: &mut Page) {
+    async fn measure_frameworks(&self, values: &mut SortedMap<String, f64>, page: &mut Page) {
         if !self.wants("master/frameworks/") {
             return;
         }
@@ -327,7 +327,7 @@ impl Metering {
         name.starts_with(&self.wanted.prefix) || self.wanted.prefix.starts_with(name)
     }
 
-    fn measure_quotas(&self, values: &mut BTreeMap<String, f64>) {
+    fn measure_quotas(&self, values: &mut SortedMap<String, f64>) {
         if self.snapshot.quotas.is_empty() {
             return;
         }
@@ -419,7 +419,7 @@ impl Metering {
 
 /// Adds the statistics of durations without a measurement in the last minute: the last duration, or
 /// 0.
-fn complete_times(values: &mut BTreeMap<String, f64>) {
+fn complete_times(values: &mut SortedMap<String, f64>) {
     for name in TIMES {
         let last = *values.entry(name.to_owned()).or_insert(0.0);
         values.entry(format!("{name}/count")).or_insert(0.0);

@@ -1,12 +1,13 @@
 //! Endpoints from before the v1 API that show the state of the cluster.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use api::access::{Object, Permission};
 use libproc::http::Request;
 use libproc::prelude::Context;
 use mesos_api::AgentInfo;
 use serde::Serialize;
+use small_code::{SortedMap, SortedSet};
 use types::{AgentId, FrameworkId};
 
 use super::agent::{AgentDetails, AgentView};
@@ -46,7 +47,7 @@ struct State<'a> {
     unreachable_slaves: f64,
     leader: String,
     leader_info: Leader<'a>,
-    flags: BTreeMap<&'static str, String>,
+    flags: SortedMap<&'static str, String>,
 }
 
 #[derive(Serialize)]
@@ -63,13 +64,13 @@ const NONE: [(); 0] = [];
 /// `GET /state`
 pub(super) fn state(master: &MasterProcess, request: &Request, _: &Ctx) -> ApiResult {
     let may_see = client_sees_flags(master, request).is_ok();
-    let flags = if may_see { master.flags() } else { BTreeMap::new() };
+    let flags = if may_see { master.flags() } else { SortedMap::new() };
     page(master, request, |snapshot, page| write_state(snapshot, flags, page))
 }
 
 async fn write_state(
     snapshot: Snapshot,
-    flags: BTreeMap<&'static str, String>,
+    flags: SortedMap<&'static str, String>,
     mut page: Page,
 ) -> Page {
     let (cluster, info) = (&snapshot.cluster, &snapshot.info);
@@ -182,7 +183,7 @@ struct AgentCounted<'a> {
     agent: AgentView<'a>,
     #[serde(flatten)]
     tasks: Counts,
-    framework_ids: BTreeSet<&'a FrameworkId>,
+    framework_ids: SortedSet<&'a FrameworkId>,
 }
 
 #[derive(Serialize)]
@@ -191,7 +192,7 @@ struct FrameworkCounted<'a> {
     framework: FrameworkSummary<'a>,
     #[serde(flatten)]
     tasks: Counts,
-    slave_ids: BTreeSet<&'a AgentId>,
+    slave_ids: SortedSet<&'a AgentId>,
 }
 
 /// `GET /state-summary`
@@ -205,7 +206,7 @@ async fn write_summary(snapshot: Snapshot, mut page: Page) -> Page {
         hostname: &snapshot.info.hostname,
         cluster: snapshot.cluster_name.as_deref(),
     });
-    let mut on: HashMap<&AgentId, (Counts, BTreeSet<&FrameworkId>)> = HashMap::new();
+    let mut on: HashMap<&AgentId, (Counts, SortedSet<&FrameworkId>)> = HashMap::new();
     page.list("frameworks");
     for framework in cluster.frameworks() {
         let (mut tasks, mut slave_ids) = (Counts::default(), HashSet::new());
@@ -342,7 +343,7 @@ pub(super) fn roles(master: &MasterProcess, request: &Request, _: &Ctx) -> ApiRe
 
 #[derive(Serialize)]
 struct Flags {
-    flags: BTreeMap<&'static str, String>,
+    flags: SortedMap<&'static str, String>,
 }
 
 fn client_sees_flags(master: &MasterProcess, request: &Request) -> Result<(), ApiError> {

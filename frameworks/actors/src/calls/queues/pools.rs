@@ -1,8 +1,7 @@
 //! Assigns the calls for any member of a team to idle members.
 
-use std::collections::BTreeSet;
-
 use libproc::Upid;
+use small_code::SortedSet;
 
 use super::{Action, Entry, Lane, Owner, Queues, Repeat, Route, State, Ticket};
 use crate::error::SpawnError;
@@ -16,13 +15,13 @@ pub(super) struct Pool {
     /// The keys of the members that have not ended.
     members: Vec<Upid>,
     /// The calls without a member.
-    pub(super) waiting: BTreeSet<Ticket>,
+    pub(super) waiting: SortedSet<Ticket>,
     /// Number of all its calls.
     pub(super) calls: usize,
     /// Includes all idle members.
-    idle: BTreeSet<Upid>,
+    idle: SortedSet<Upid>,
     /// Members whose own next call waits for older calls of this pool, by its ticket.
-    blocked: BTreeSet<(Ticket, Upid)>,
+    blocked: SortedSet<(Ticket, Upid)>,
     /// Position of the member at which the next search for an idle one begins.
     turn: usize,
 }
@@ -143,6 +142,6 @@ impl Pool {
         let start = &self.members[self.turn.checked_rem(self.members.len())?];
         let key = self.idle.range(start..).chain(&self.idle).next()?.clone();
         self.turn += 1;
-        self.idle.take(&key)
+        self.idle.remove(&key).then_some(key)
     }
 }

@@ -1,5 +1,6 @@
 //! One actor among many ends every host on which it starts, or on which it has started.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::super::tests::{SECOND, cpus, fleet, offer};

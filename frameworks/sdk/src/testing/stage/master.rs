@@ -1,7 +1,6 @@
 //! Answers of the simulated master.
 
-use std::collections::BTreeSet;
-
+use small_code::SortedSet;
 use types::{AgentId, Filters, Offer, OperationId, OperationState, OperationStatus, Resources};
 use types::{TaskId, TaskInfo, TaskState};
 
@@ -136,7 +135,7 @@ impl<F: Framework> Stage<F> {
     }
 
     fn reconcile(&mut self, task_ids: &[TaskId]) {
-        let known: BTreeSet<TaskId> = match task_ids {
+        let known: SortedSet<TaskId> = match task_ids {
             [] => self.tasks.keys().cloned().collect(),
             some => some.iter().cloned().collect(),
         };

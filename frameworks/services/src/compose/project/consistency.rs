@@ -1,9 +1,7 @@
 //! Checks that concern several keys or services: cycles of dependencies, and keys that others leave without effect.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::super::findings::ignored;
 use super::super::values::{Fields, mebibytes, number};
@@ -54,8 +52,8 @@ pub(super) fn without_effect(name: &str, service: &Value) -> Vec<Flaw> {
 /// # Errors
 /// Names the services of the first cycle.
 pub(super) fn check_order(services: &Fields) -> Result<(), Flaw> {
-    let mut waiting = services.keys().collect_set();
-    let awaited = |name: &str, waiting: &BTreeSet<&String>| {
+    let mut waiting = services.keys().collect::<SortedSet<_>>();
+    let awaited = |name: &str, waiting: &SortedSet<&String>| {
         let mut needs = services[name]["depends_on"].as_object()?.keys();
         needs.find(|need| waiting.contains(need))
     };

@@ -7,7 +7,7 @@ use api::claims::{NamedVolume, Refusal, VolumeChange};
 use api::master::ChangeVolume;
 use sdk::Calls;
 use sdk::server::{Action, FrameworkHandle};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap, SortedSet};
 
 use super::{names_of, refresh_volumes};
 use crate::app::External;
@@ -175,7 +175,7 @@ impl ServiceScheduler {
         &self,
         volumes: impl Iterator<Item = &'a NamedVolume>,
     ) -> Result<(), Refused> {
-        let ids = volumes.map(|it| &it.id).collect_set();
+        let ids = volumes.map(|it| &it.id).collect::<SortedSet<_>>();
         for app in self.definitions() {
             for name in names_of(app) {
                 if let Some(volume) = self.named.renamed(&name).filter(|it| ids.contains(&it.id)) {
@@ -244,8 +244,9 @@ impl ServiceScheduler {
         let together = own().filter(|it| {
             it.label.is_abandoned && it.agent_id == found.agent_id && ending.contains('T')
         });
-        let together =
-            together.filter_map(|it| Some((it.name().strip_suffix(ending)?, it))).collect_map();
+        let together = together
+            .filter_map(|it| Some((it.name().strip_suffix(ending)?, it)))
+            .collect::<SortedMap<_, _>>();
         let mut open = Vec::from_iter(together.keys().chain([&name]).map(ToString::to_string));
         while let Some(next) = open.pop() {
             if !seen.insert(next.clone()) {

@@ -1,9 +1,9 @@
 //! No change both creates a volume and stops using or writing one with data, unless the user allows it. Pure.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use api::claims::{NamedVolume, Refusal, VolumeSource, Wanted};
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::{VolumeOptions, names_of, service_of};
 use crate::app::{App, External};
@@ -131,10 +131,10 @@ impl ServiceScheduler {
 
     /// Checks the volumes that a claim would create. `left`: those that its change stops using.
     fn check_exchange(&self, wanted: &Wanted, left: &[&NamedVolume]) -> Result<(), Refusal> {
-        let existing = self.named.own().map(NamedVolume::name).collect_set();
+        let existing = self.named.own().map(NamedVolume::name).collect::<SortedSet<_>>();
         let new = wanted.volumes.iter().filter(|volume| volume.source == VolumeSource::Create);
         let new = Vec::from_iter(new.filter(|volume| !existing.contains(volume.name.as_str())));
-        let left = left.iter().map(|volume| &volume.id).collect_set();
+        let left = left.iter().map(|volume| &volume.id).collect::<SortedSet<_>>();
         // A volume that loses its writer can still be part of the claim, so the rule gets an empty one.
         let mut empty = Wanted::new(self.role.clone());
         empty.project.clone_from(&wanted.project);
@@ -158,7 +158,7 @@ impl ServiceScheduler {
             .filter(|it| wanted.project.is_some() && it.label.project == wanted.project);
         let others = own.filter(|volume| left.iter().all(|left| left.id != volume.id));
         wanted.retained = others.map(|volume| volume.name().to_owned()).collect();
-        let existing = self.named.own().map(NamedVolume::name).collect_set();
+        let existing = self.named.own().map(NamedVolume::name).collect::<SortedSet<_>>();
         if wanted.volumes.iter().any(|volume| !existing.contains(volume.name.as_str())) {
             let used = self.named.own().filter(|it| earlier.iter().all(|other| other.id != it.id));
             let apps = self.replaced_apps(draft);
@@ -245,7 +245,11 @@ impl ServiceScheduler {
             let own = Vec::from_iter(apps.iter().copied().filter(|app| app.id.parent() == group));
             let ids = Vec::from_iter(plan.apps.keys());
             let mut wanted = self.claim_of(&own, &ids, &VolumeOptions::default())?;
-            let names = own.iter().flat_map(|app| names_of(app)).filter(is_unbound).collect_set();
+            let names = own
+                .iter()
+                .flat_map(|app| names_of(app))
+                .filter(is_unbound)
+                .collect::<SortedSet<_>>();
             wanted.volumes.retain(|volume| names.contains(&volume.name));
             let dropped = self.dropped(changed.clone().filter(|(id, _)| id.parent() == group));
             let left =
@@ -291,7 +295,7 @@ impl ServiceScheduler {
         let service = self.service(&app.id);
         let before =
             HashSet::<String>::from_iter(self.stored(&app.id).into_iter().flat_map(names_of));
-        let after = BTreeSet::from_iter(names_of(app));
+        let after = SortedSet::from_iter(names_of(app));
         let leaves_volume = before.iter().any(|it| !after.contains(it));
         let had = |name: &&String| {
             let history = service.into_iter().flat_map(|it| it.history.values());

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use api::claims::NamedVolume;
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::names_of;
 use crate::app::App;
@@ -60,7 +60,8 @@ impl ServiceScheduler {
         let Some(last) = self.last_definition(&app.id) else { return Vec::new() };
         let warning = if draft.request.volumes.allows_new { Note::info } else { Note::warning };
         let mounts = last.externals().chain(app.externals());
-        let paths = mounts.map(|(mount, _)| Path::new(&mount.container_path)).collect_set();
+        let paths =
+            mounts.map(|(mount, _)| Path::new(&mount.container_path)).collect::<SortedSet<_>>();
         let describe = |path: &Path| {
             let mut before = Place::of(last, path)?;
             let is_former = |it: &&NamedVolume| it.label.former_names.contains(&before.volume);
@@ -102,12 +103,14 @@ impl ServiceScheduler {
         }
         if let Some(group) = draft.group.as_ref().filter(|_| draft.settles_volumes()) {
             let left = self.unused_after(draft).left.into_iter().filter(|volume| volume.has_data());
-            notes.extend(left.map(NamedVolume::name).collect_set().into_iter().map(|name| {
-                Note::info(
-                    group,
-                    format!("the file no longer uses the volume {name}, which keeps its data"),
-                )
-            }));
+            notes.extend(left.map(NamedVolume::name).collect::<SortedSet<_>>().into_iter().map(
+                |name| {
+                    Note::info(
+                        group,
+                        format!("the file no longer uses the volume {name}, which keeps its data"),
+                    )
+                },
+            ));
         }
         draft.notes.extend(notes);
     }

@@ -1,6 +1,6 @@
 //! The steps for named volumes on the path of a request, before and after its claim.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use api::master::GetVolumes;
 use libproc::env::Instant;
 use sdk::Calls;
 use sdk::server::{CodedError, FrameworkHandle, Gone};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _, SortedSet};
 
 use super::{VolumeOptions, names_of};
 use crate::app::{App, External};
@@ -165,7 +165,7 @@ impl ServiceScheduler {
     ) -> Result<(), CodedError> {
         for app in draft.change.apps.values().flatten() {
             let Ok(stored) = self.wanted(&app.id) else { continue };
-            let names = BTreeSet::from_iter(names_of(app));
+            let names = SortedSet::from_iter(names_of(app));
             let is_other = |name: &String| {
                 self.named.id_of(name).is_some()
                     && !self.named.bound_to(name).is_ok_and(|it| it.name() == name)

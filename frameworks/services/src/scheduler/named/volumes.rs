@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use api::claims::{NamedVolume, Refusal, VolumeSource, Wanted};
 use sdk::{Calls, Kept};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedMap};
 use types::{AgentId, Role, VolumeMount};
 
 use super::{Unmountable, names_of};
@@ -24,7 +24,7 @@ pub(in crate::scheduler) struct NamedVolumes {
     /// True while a claim in the background waits for its answer.
     is_claiming: bool,
     /// Reasons why the last claims in the background have failed, by the names of their volumes.
-    refused: BTreeMap<String, Refusal>,
+    refused: SortedMap<String, Refusal>,
     /// Apps whose volumes were claimed in the background since the last list.
     tried: HashSet<PathId>,
     /// Time that was last chosen for the names of abandoned volumes, in seconds since 1970.

@@ -1,9 +1,10 @@
 //! The claim for the named volumes of apps.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use api::claims::{Mounter, NamedVolume, Refusal, VolumeSource, Wanted, WantedVolume};
 use sdk::Calls;
+use small_code::SortedMap;
 use types::{Constraint, Role, Scalar, VolumeService};
 
 use super::service_of;
@@ -70,7 +71,7 @@ fn add_mount(volume: &mut WantedVolume, app: &App, slot: u32, mount: &Volume) {
 /// first app.
 pub fn claim_for(role: &Role, apps: &[&App]) -> Wanted {
     let mut wanted = Wanted::new(role.clone());
-    let mut volumes: BTreeMap<String, WantedVolume> = BTreeMap::new();
+    let mut volumes: SortedMap<String, WantedVolume> = SortedMap::new();
     for app in apps.iter().filter(|app| app.has_named_volumes()) {
         if volumes.is_empty() {
             (wanted.project, wanted.user) = (app.labels.get(PROJECT).cloned(), app.user.clone());

@@ -1,8 +1,9 @@
 //! Which agents have the volumes of slots, according to one list of the master. Pure.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use api::master::{AgentState, AgentSummary};
+use small_code::SortedMap;
 use types::{AgentId, Resource, Role};
 
 use super::Home;
@@ -10,9 +11,9 @@ use super::home::mark_of;
 
 /// The agents of a cluster, with an index of their reservations and volumes.
 pub(super) struct Listing<'a> {
-    agents: BTreeMap<&'a AgentId, &'a AgentSummary>,
+    agents: SortedMap<&'a AgentId, &'a AgentSummary>,
     /// Resources that may belong to slots, by the mark of their home.
-    by_mark: BTreeMap<&'a str, Vec<(&'a AgentSummary, &'a Resource)>>,
+    by_mark: SortedMap<&'a str, Vec<(&'a AgentSummary, &'a Resource)>>,
 }
 
 /// What the agent of a home has of it.
@@ -41,7 +42,7 @@ impl<'a> Listing<'a> {
         let addresses: HashSet<_> = connected.map(|it| it.pid.upid()).collect();
         let is_current =
             |it: &&AgentSummary| is_connected(it.state) || !addresses.contains(it.pid.upid());
-        let mut listing = Listing { agents: BTreeMap::new(), by_mark: BTreeMap::new() };
+        let mut listing = Listing { agents: SortedMap::new(), by_mark: SortedMap::new() };
         for agent in agents.iter().filter(is_current) {
             listing.agents.insert(&agent.agent_id, agent);
             for resource in agent.total.iter() {
@@ -116,7 +117,7 @@ impl<'a> Listing<'a> {
         known: impl Iterator<Item = &'h Home>,
         is_named: impl Fn(&AgentId, &Resource) -> bool,
     ) -> Vec<Home> {
-        let mut by_mark: BTreeMap<&str, Vec<&Home>> = BTreeMap::new();
+        let mut by_mark: SortedMap<&str, Vec<&Home>> = SortedMap::new();
         for home in known {
             by_mark.entry(&home.mark).or_default().push(home);
         }

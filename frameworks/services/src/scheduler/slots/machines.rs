@@ -1,10 +1,8 @@
 //! The machines that have the data of slots, as the master lists them.
 
-use std::collections::BTreeMap;
-
 use api::master::{AgentState, AgentSummary};
 use sdk::Calls;
-use types::small_code::Collect;
+use small_code::SortedMap;
 use types::{AgentId, Offer, Resource, Resources};
 
 use super::Home;
@@ -77,7 +75,7 @@ impl ServiceScheduler {
             }
         }
         let mut before = std::mem::take(&mut self.slots.machines);
-        let mut homes: BTreeMap<&AgentId, Vec<&Home>> = BTreeMap::new();
+        let mut homes: SortedMap<&AgentId, Vec<&Home>> = SortedMap::new();
         for (_, home) in self.slots.records() {
             homes.entry(&home.agent_id).or_default().push(home);
         }
@@ -97,7 +95,7 @@ impl ServiceScheduler {
             };
             Some((agent.agent_id.clone(), machine))
         };
-        self.slots.machines = agents.iter().filter_map(machine).collect_map();
+        self.slots.machines = agents.iter().filter_map(machine).collect::<SortedMap<_, _>>();
         self.forget_dropped_volumes(calls);
         // Instances that had to keep their version may be replaced now.
         for app in self.deployed_with_data().cloned().collect::<Vec<_>>() {

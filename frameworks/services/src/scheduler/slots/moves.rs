@@ -1,6 +1,6 @@
 //! Decides which slots of an app start and which instances end.
 
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 /// An instance of an app with slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub(in crate::scheduler) fn moves<I: Copy>(
             stop.push(occupant.id);
         }
     }
-    let taken = occupants.iter().filter_map(|it| it.slot).collect_set();
+    let taken = occupants.iter().filter_map(|it| it.slot).collect::<SortedSet<_>>();
     SlotMoves { stop, start: (1..=slots).filter(|slot| !taken.contains(slot)).collect() }
 }
 

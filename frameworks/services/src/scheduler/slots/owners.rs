@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 use types::{AgentId, Role};
 
 use super::{Fate, Home};
@@ -71,7 +71,7 @@ impl AppVolume {
             .clone()
             .filter(|volume| instance(volume).is_none())
             .map(|volume| &volume.app)
-            .collect_set();
+            .collect::<SortedSet<_>>();
         let there = used.filter(|it| lost.contains(it.id.as_str()) && !named.contains(&it.app));
         there.filter_map(|volume| Some((&volume.app, instance(volume)?))).collect_set()
     }

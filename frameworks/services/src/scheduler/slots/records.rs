@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use sdk::Calls;
+use small_code::SortedMap;
 use types::{AgentId, Resource};
 
 use super::listing::{Listing, Presence};
@@ -19,7 +20,7 @@ use crate::scheduler::service::variable;
 const DELETED_MS: u64 = 10 * 60_000;
 
 /// Stores a home that no slot uses, under a name that begins with `base` and that `homes` does not have yet.
-fn insert(homes: &mut BTreeMap<String, Home>, base: &str, home: Home, calls: &mut Calls) {
+fn insert(homes: &mut SortedMap<String, Home>, base: &str, home: Home, calls: &mut Calls) {
     let mut name = format!("{base}-{}", home.mark);
     while homes.contains_key(&name) {
         name.push_str("-copy");

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use crate::table;
 

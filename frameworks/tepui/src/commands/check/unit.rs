@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory as _};
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _};
 
 use super::report::{Finding, Level, SourceLine};
 use crate::cli::{Cli, command_path, without_variables};

@@ -9,7 +9,7 @@ use deploy::compose::{unsupported, warn};
 use serde_json::{Value, json};
 use services::app::{Flaw, Flaws};
 use services::compose::{Converted, Target};
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use super::project::ProjectFlags;
 use crate::output;

@@ -1,6 +1,5 @@
 //! `tepui compose ls`: the projects on the cluster.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -9,6 +8,7 @@ use services::compose::PROJECT;
 use services::path::PathId;
 use services::protocol::List;
 use services::view::AppView;
+use small_code::SortedMap;
 
 use crate::commands::services::{Client, ServicesFlag, url};
 use crate::{commands, format, output, table};
@@ -31,7 +31,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         let client = Client::new(&args.scheduler).await?;
         let group = PathId::root();
         let views = client.ask(List { group }).await?;
-        let mut projects: BTreeMap<&str, Vec<&AppView>> = BTreeMap::new();
+        let mut projects: SortedMap<&str, Vec<&AppView>> = SortedMap::new();
         for view in &views {
             if let Some(project) = view.app.labels.get(PROJECT) {
                 projects.entry(project).or_default().push(view);

@@ -9,7 +9,7 @@ use deploy::compose::directories_in;
 use services::app::Flaws;
 use services::compose::{Project, Request, volumes_root};
 use services::path::PathId;
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use crate::output;
 

@@ -10,7 +10,7 @@ use api::master::{FrameworkState, TaskSummary};
 use cron::protocol::{Outputs, Show};
 use cron::view::{Output, RunView};
 use libproc::env::Instant;
-use types::small_code::{Collect, SortIndirect};
+use small_code::{Collect as _, SortIndirect as _};
 use types::{FrameworkId, TaskId};
 
 use super::client::{self, CronFlag};

@@ -14,7 +14,7 @@ use api::master::FrameworkState;
 use clap::CommandFactory as _;
 use client::{NodePages, TOKEN_FILE};
 use libproc::env::unix_ms;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use self::bundle::Bundle;
 use self::collect::Output;

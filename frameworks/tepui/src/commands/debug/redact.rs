@@ -9,8 +9,8 @@ use std::path::Path;
 
 use libproc::security::Keys;
 use serde_json::Value as Json;
+use small_code::SortIndirect;
 use text_file::settings::Setting;
-use types::small_code::SortIndirect;
 
 use crate::setting_names::Names;
 

@@ -1,7 +1,6 @@
 //! Explains the tasks of deployed programs. Their launchers know the waiting ones, and the master the others.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,7 +10,7 @@ use api::programs::TASKS_LABEL;
 use services::launchers::{Awaited, WaitingTask};
 use services::protocol::FindWaiting;
 use services::scheduler::ServiceScheduler;
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 
 use super::{Told, named};
 use crate::client::Client;
@@ -36,7 +35,7 @@ pub(super) async fn explain(client: &Client, name: &str) -> Result<Option<Vec<Ex
         let Some(waiting) = ask_launcher(client, &frameworks, launcher, name).await else {
             continue;
         };
-        let (mut names, mut not_kept) = (BTreeSet::new(), BTreeMap::new());
+        let (mut names, mut not_kept) = (SortedSet::new(), SortedMap::new());
         for task in &waiting {
             if let Awaited::NotKept(attempt, _) = &task.awaited {
                 not_kept.insert(attempt, task);

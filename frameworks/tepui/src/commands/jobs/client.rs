@@ -1,7 +1,6 @@
 //! The client of the job queue.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::Deref;
 
 use anyhow::{Result, ensure};
@@ -10,6 +9,7 @@ use jobs::ids::{JobId, Target};
 use jobs::protocol::Show;
 use jobs::queue::Queue;
 use jobs::view::JobView;
+use small_code::SortedMap;
 use types::Role;
 
 use crate::client::MasterFlag;
@@ -83,7 +83,7 @@ impl Deref for Client {
 
 /// Times of submission, by job. After the restore of a snapshot, another job can have the same number.
 #[derive(Debug, Default)]
-struct SeenJobs(RefCell<BTreeMap<JobId, u64>>);
+struct SeenJobs(RefCell<SortedMap<JobId, u64>>);
 
 impl SeenJobs {
     /// Checks that a job is the first one that was seen with its number.

@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use jobs::spec::{After, Indices, Spec};
 use sdk::retry::Retries;
 use serde_json::{Map, Value, json};
+use small_code::SortIndirect;
 use text_file::definition;
-use types::small_code::SortIndirect;
 use types::{Resource, ResourceName, Resources, Scalar};
 
 use super::user::default_user;

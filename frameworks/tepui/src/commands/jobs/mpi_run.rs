@@ -7,7 +7,7 @@ use anyhow::Result;
 use jobs::spec::{Array, Spec};
 use mpi::Plan;
 use sdk::TaskSpec;
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use super::client::JobsFlag;
 use super::run::{self, Mode};

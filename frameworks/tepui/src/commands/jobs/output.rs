@@ -1,7 +1,6 @@
 //! `tepui jobs logs`, `get-file` and `list-files`: the files of jobs, also of those that have
 //! ended.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,6 +14,7 @@ use jobs::job::Outcome;
 use jobs::protocol::{ListOutput, ReadAttempt, ReadOutput, Show};
 use jobs::view::{JobView, RUNS_MAX, RunView};
 use libproc::env::Instant;
+use small_code::SortedMap;
 
 use super::client::{Client, JobsFlag};
 use super::named::NamedJob;
@@ -358,7 +358,7 @@ pub(super) async fn follow_array(
     first: Option<u32>,
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
-    let mut runs: BTreeMap<Target, (Followed, Marked)> = BTreeMap::new();
+    let mut runs: SortedMap<Target, (Followed, Marked)> = SortedMap::new();
     loop {
         let mut job = client.poll(target, 0).await?;
         // Runs begin in order: the rest is waiting if all of the last ones are.

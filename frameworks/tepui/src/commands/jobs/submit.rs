@@ -12,8 +12,8 @@ use jobs::protocol::{Apps, GetTerms, Submit, TaskFormat};
 use jobs::spec::{ARRAY_MAX, After, Array, Command, Indices, Spec};
 use mpi::{Plan, Program, RANKS_MAX};
 use sdk::uploads::Content;
+use small_code::SortedSet;
 use types::Role;
-use types::small_code::Collect;
 
 use super::client::{Client, JobsFlag};
 use super::user::default_user;
@@ -266,7 +266,7 @@ async fn settle_roles(client: &Client, jobs: &mut [Spec]) -> Result<()> {
     }
     let own = default_user();
     let named = jobs.iter().filter(|job| job.role.is_some() || job.user != own);
-    for (role, user) in named.map(|job| (&job.role, &job.user)).collect_set() {
+    for (role, user) in named.map(|job| (&job.role, &job.user)).collect::<SortedSet<_>>() {
         let terms = match client.ask(GetTerms { role: role.clone() }).await {
             Ok(terms) => terms,
             Err(error) if role.is_some() => return Err(error).context("could not use --role"),
@@ -426,6 +426,8 @@ fn absolute(path: &str, percent: &str) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use small_code::Collect as _;
+
     use super::*;
 
     /// For each group of options, how the task of an entity gets it, or why it does not.

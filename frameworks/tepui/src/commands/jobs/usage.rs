@@ -1,6 +1,5 @@
 //! `tepui jobs usage`: the resources that users and roles have held.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use jobs::queue::{Queue, USAGE_DAYS, Usage, Used};
 use libproc::env::unix_ms;
 use sdk::server::{LABEL, Served as _};
 use serde_json::json;
-use types::small_code::SortIndirect;
+use small_code::{SortIndirect as _, SortedMap};
 
 use super::client::{Client, JobsFlag};
 use crate::schedulers::SchedulerFlag as _;
@@ -109,7 +108,7 @@ async fn all_sources(flag: &JobsFlag, since_ms: u64) -> Result<(Vec<Client>, Vec
 
 /// Returns the sums of each user or role, those with the most CPU hours first.
 fn summed(usage: Vec<Usage>, by: By) -> Vec<(String, Used)> {
-    let mut sums: BTreeMap<String, Used> = BTreeMap::new();
+    let mut sums: SortedMap<String, Used> = SortedMap::new();
     for one in usage {
         let name = match by {
             By::User => one.user,

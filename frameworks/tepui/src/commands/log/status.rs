@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use replog::{NodeId, ReplicaStatus, Status};
 use serde_json::{Value as Json, json};
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::client::{Client, LogFlag};
 use crate::output;

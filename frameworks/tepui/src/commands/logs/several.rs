@@ -1,7 +1,7 @@
 //! Prints the output of several tasks: one after the other, or as lines with a prefix.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use api::master::TaskSummary;
 use client::Follower;
 use futures_util::future::join_all;
 use libproc::env::Instant;
+use small_code::{SortIndirect as _, SortedSet};
 use tokio::task::JoinSet;
 use types::TaskId;
-use types::small_code::SortIndirect;
 
 use super::timed::{self, Opened, Timed};
 use super::{Reading, is_inaccessible, print};
@@ -49,7 +49,7 @@ pub(crate) async fn of_all(
         false => HashMap::new(),
     };
     if reading.follow {
-        let (mut known, mut followers) = (BTreeSet::new(), JoinSet::new());
+        let (mut known, mut followers) = (SortedSet::new(), JoinSet::new());
         let mut search = Search::default();
         let (mut found, mut reading) = (tasks, reading.clone());
         loop {

@@ -14,7 +14,7 @@ use libproc::{Node, Upid};
 use master::Stand;
 use replog::LogError;
 use replog::store::StoreError;
-use types::small_code::Collect;
+use small_code::Collect as _;
 
 use super::{Args, REGISTRY, Registry};
 use crate::commands::daemon::Listen;

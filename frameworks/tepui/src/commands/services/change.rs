@@ -18,7 +18,7 @@ use services::protocol::{Abandon, AbandonSlot, Deployments, List, ReattachVolume
 use services::protocol::{Restart, RollBack, Scale, Show, Undo, Volumes};
 use services::scheduler::{Deployed, LeftVolumes};
 use services::version::Version;
-use types::small_code::Collect;
+use small_code::SortedSet;
 
 use super::client::{Client, ServicesFlag};
 use super::published;
@@ -287,7 +287,7 @@ pub(super) fn remove(args: &RemoveArgs) -> Result<ExitCode> {
             named = client.ask(Volumes {}).await?;
             named.retain(|it| it.is_named && args.paths.iter().any(|path| it.app.is_in(path)));
         }
-        for name in named.iter().map(|it| &it.name).collect_set() {
+        for name in named.iter().map(|it| &it.name).collect::<SortedSet<_>>() {
             output::note(&format!(
                 "warning: the named volume {name} belongs to the role, and is kept: `tepui volumes {name} --destroy` deletes it"
             ));

@@ -9,7 +9,7 @@ use services::app::{App, HealthCheck};
 use services::path::PathId;
 use services::request::Pull;
 use services::scheduler::Impossibles;
-use types::small_code::SortIndirect;
+use small_code::SortIndirect;
 
 use super::apply::{Removal, apply};
 use super::change::ChangeFlags;

@@ -1,12 +1,10 @@
 //! What a snapshot contains, in the terms of users. Pure.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use small_code::{SortedMap, SortedSet};
 use state::{Encoded, Entry, Variable};
 use types::FrameworkId;
-use types::small_code::Collect;
 
 use super::homes::FOUND;
 
@@ -28,9 +26,9 @@ pub(super) struct Content {
     /// Number of frameworks.
     pub(super) frameworks: usize,
     /// Quotas by role: guarantees and limits, by resource.
-    pub(super) quotas: BTreeMap<String, BTreeMap<String, BTreeMap<String, f64>>>,
+    pub(super) quotas: SortedMap<String, SortedMap<String, SortedMap<String, f64>>>,
     /// Weights by role.
-    pub(super) weights: BTreeMap<String, f64>,
+    pub(super) weights: SortedMap<String, f64>,
     /// True if there is a maintenance schedule.
     pub(super) maintenance: bool,
     /// Number of secrets. Their values are encrypted.
@@ -38,7 +36,7 @@ pub(super) struct Content {
     /// Number of uploads whose content is included.
     pub(super) uploads: usize,
     /// States of schedulers, by name.
-    pub(super) schedulers: BTreeMap<String, SchedulerContent>,
+    pub(super) schedulers: SortedMap<String, SchedulerContent>,
     /// Number of variables.
     pub(super) variables: usize,
     /// Size of all values in bytes.
@@ -122,7 +120,7 @@ impl Content {
             content.schedulers.insert(kind(&scheduler).to_owned(), scheduler);
             return content;
         }
-        let mut schedulers: BTreeMap<&str, Vec<(&str, usize)>> = BTreeMap::new();
+        let mut schedulers: SortedMap<&str, Vec<(&str, usize)>> = SortedMap::new();
         for entry in entries {
             let (name, size) = (&*entry.name, entry.value.len());
             if let Some(rest) = name.strip_prefix(OF_SCHEDULERS) {
@@ -134,8 +132,8 @@ impl Content {
                 content.frameworks += 1;
             } else if name == "quotas" {
                 content.quotas = by_role(entry);
-                let quotas = content.quotas.values_mut().flat_map(BTreeMap::values_mut);
-                let amounts = quotas.flat_map(BTreeMap::values_mut);
+                let quotas = content.quotas.values_mut().flat_map(SortedMap::values_mut);
+                let amounts = quotas.flat_map(SortedMap::values_mut);
                 amounts.for_each(|amount| *amount /= THOUSANDTHS);
             } else if name == "weights" {
                 content.weights = by_role(entry);
@@ -150,7 +148,7 @@ impl Content {
         let schedulers = schedulers.into_iter();
         let describe =
             |(name, variables): (&str, _)| (name.to_owned(), SchedulerContent::of(variables));
-        content.schedulers = schedulers.map(describe).collect_map();
+        content.schedulers = schedulers.map(describe).collect::<SortedMap<_, _>>();
         content
     }
 
@@ -201,7 +199,7 @@ impl SchedulerContent {
     fn of<'a>(variables: impl IntoIterator<Item = (&'a str, usize)>) -> SchedulerContent {
         let variables: Vec<(&str, usize)> = variables.into_iter().collect();
         let values = variables.iter().filter_map(|(name, _)| name.strip_prefix(VALUES));
-        let values = values.collect_set();
+        let values = values.collect::<SortedSet<_>>();
         let count = |prefix: &str| values.iter().filter(|name| name.starts_with(prefix)).count();
         // Both have records named `job/…` and `app/…`, but only one of them has each of these.
         let is_cron = values.contains("floor") || count("progress/") > 0;
@@ -217,8 +215,8 @@ impl SchedulerContent {
 }
 
 /// Decodes a record with a value for each role. Empty if it has another form.
-fn by_role<T: DeserializeOwned>(entry: &Entry) -> BTreeMap<String, T> {
-    let records: BTreeMap<String, BTreeMap<String, T>> = decoded(entry).unwrap_or_default();
+fn by_role<T: DeserializeOwned>(entry: &Entry) -> SortedMap<String, T> {
+    let records: SortedMap<String, SortedMap<String, T>> = decoded(entry).unwrap_or_default();
     records.into_values().next().unwrap_or_default()
 }
 

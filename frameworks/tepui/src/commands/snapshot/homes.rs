@@ -1,16 +1,14 @@
 //! Records of persistent volumes in a snapshot. A restore does not change the disks, so it keeps the present records,
 //! which tell where the newest data of each instance is.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Context as _, Result};
 use serde::de::DeserializeOwned;
 use services::deployment::Definition;
 use services::instance::Instance;
 use services::path::PathId;
 use services::scheduler::{Fate, Home, RESTORED};
+use small_code::{SortedMap, SortedSet};
 use state::{Entry, MemoryStorage, State, Variable};
-use types::small_code::Collect;
 
 use super::content::{decoded, is_of_scheduler, scheduler_value};
 
@@ -42,16 +40,16 @@ fn slot_of<'a>(scheduler: &'a str, home: &Home) -> Slot<'a> {
 }
 
 /// Returns the homes that slots use.
-fn used<'a, 'h>(homes: &'h [(&'a str, &Entry, Home)]) -> BTreeMap<Slot<'a>, &'h Home> {
+fn used<'a, 'h>(homes: &'h [(&'a str, &Entry, Home)]) -> SortedMap<Slot<'a>, &'h Home> {
     let kept = homes.iter().filter(|(.., home)| home.fate == Fate::Kept);
-    kept.map(|(of, _, home)| (slot_of(of, home), home)).collect_map()
+    kept.map(|(of, _, home)| (slot_of(of, home), home)).collect::<SortedMap<_, _>>()
 }
 
 /// Returns whether a restored app may use a present home: it has the same user, and volumes with the same names.
 fn fits(definition: &Definition, home: &Home) -> bool {
     let wanted = definition.app.data_volumes();
-    let wanted = wanted.iter().map(|it| it.name.as_str()).collect_set();
-    let present = home.volumes.iter().map(|it| it.name.as_str()).collect_set();
+    let wanted = wanted.iter().map(|it| it.name.as_str()).collect::<SortedSet<_>>();
+    let present = home.volumes.iter().map(|it| it.name.as_str()).collect::<SortedSet<_>>();
     definition.app.user == home.user && wanted == present
 }
 
@@ -72,7 +70,7 @@ pub(super) async fn keep_present(
     restored: &[Entry],
 ) -> Result<(Vec<Entry>, String)> {
     let schedulers = restored.iter().filter_map(|it| it.name.strip_suffix("life"));
-    let schedulers = schedulers.map(|it| format!("{it}kept/")).collect_set();
+    let schedulers = schedulers.map(|it| format!("{it}kept/")).collect::<SortedSet<_>>();
     let of_present = |prefix| {
         let mut homes = records::<Home>(present, prefix);
         homes.retain(|(of, ..)| schedulers.contains(*of));
@@ -90,12 +88,12 @@ pub(super) async fn keep_present(
         !is_of_other && app.is_none_or(|(.., app)| fits(app, home))
     };
     let slots = now.iter().map(|(of, _, home)| slot_of(of, home));
-    let current = slots.filter(|slot| is_current(slot)).collect_set();
+    let current = slots.filter(|slot| is_current(slot)).collect::<SortedSet<_>>();
 
-    let mut entries = restored.iter().map(|it| (&*it.name, it)).collect_map();
+    let mut entries = restored.iter().map(|it| (&*it.name, it)).collect::<SortedMap<_, _>>();
     let changed = State::new(MemoryStorage::default());
     let failed = "could not change the records of volumes";
-    let mut outdated = BTreeSet::new();
+    let mut outdated = SortedSet::new();
     for (of, entry, home) in &then {
         entries.remove(&*entry.name);
         if !current.contains(&slot_of(of, home)) && home.fate != Fate::Abandoned {
@@ -115,7 +113,7 @@ pub(super) async fn keep_present(
     let kept = now.iter().filter(|(of, _, home)| current.contains(&slot_of(of, home)));
     entries.extend(kept.chain(&found).map(|(_, it, _)| (&*it.name, *it)));
 
-    let (mut notes, mut moved) = (String::new(), BTreeSet::new());
+    let (mut notes, mut moved) = (String::new(), SortedSet::new());
     for (slot, now) in used_now.iter().filter(|(slot, _)| current.contains(*slot)) {
         let is_other = |then: &&&Home| !then.is_copy_of(now) || then.agent_id != now.agent_id;
         if let Some(then) = used_then.get(slot).filter(is_other) {
@@ -144,6 +142,8 @@ pub(super) async fn keep_present(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use serde_json::{Value, json};
 
     use super::*;

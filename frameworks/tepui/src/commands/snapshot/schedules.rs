@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result};
 use cron::job::Progress;
+use small_code::SortedSet;
 use state::{Entry, MemoryStorage, State, Variable};
-use types::small_code::Collect;
 
 use super::content::{decoded, is_of_scheduler, scheduler_value};
 
@@ -29,7 +29,7 @@ pub(super) async fn disable(mut entries: Vec<Entry>) -> Result<Vec<Entry>> {
     let schedulers = entries.iter().filter(|entry| has_progress(entry));
     let schedulers =
         schedulers.filter_map(|entry| Some(split(&entry.name, of_scheduler)?.0.to_owned()));
-    let schedulers = schedulers.collect_set();
+    let schedulers = schedulers.collect::<SortedSet<_>>();
     entries.retain(|entry| {
         let name = split(&entry.name, of_scheduler);
         !name.is_some_and(|(of, value)| value.starts_with(RUN) && schedulers.contains(of))
@@ -60,6 +60,7 @@ fn split(name: &str, of_scheduler: bool) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeSet;
 
     use super::*;

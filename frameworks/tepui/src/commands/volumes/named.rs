@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use api::claims::{Mounter, NamedVolume, Refusal, VolumeChange, VolumeState, Wanted, WantedVolume};
 use api::master::{ChangeVolume, Claim};
-use types::small_code::Collect;
+use small_code::{Collect as _, SortedSet};
 use types::{Constraint, Role, Scalar};
 
 use super::{Args, MIB, size};
@@ -74,7 +74,7 @@ pub(super) async fn change(
     (selected, change): (&[NamedVolume], VolumeChange),
     client: &Client,
 ) -> Result<()> {
-    let roles = selected.iter().map(|volume| &volume.role).collect_set();
+    let roles = selected.iter().map(|volume| &volume.role).collect::<SortedSet<_>>();
     let own = args.own_role(client).await.ok().map(|role| role.for_volumes());
     let is_meant = |it: &&NamedVolume| roles.len() == 1 || Some(&it.role) == own.as_ref();
     let Some(volume) = selected.iter().find(is_meant) else {

@@ -6,9 +6,9 @@ use anyhow::Result;
 use api::claims::VolumeState;
 use services::protocol::{AbandonSlot, Volumes};
 use services::scheduler::{AppVolume, ServiceScheduler};
+use small_code::Collect as _;
 use tokio::time::{sleep, timeout};
 use types::AgentId;
-use types::small_code::Collect;
 
 use crate::client::Client;
 use crate::{named_volumes, output};

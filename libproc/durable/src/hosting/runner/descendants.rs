@@ -1,10 +1,10 @@
 //! Finds the descendants of this process in `/proc`.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use rustix::process::Pid;
+use small_code::SortedMap;
 
 /// The ids in `/proc/PID/status`.
 struct Status {
@@ -31,7 +31,7 @@ impl Status {
 
     /// Returns the ids that its descendants have in its own PID namespace.
     fn descendants(&self, all: impl Iterator<Item = Status>) -> Vec<i32> {
-        let mut children = BTreeMap::<i32, Vec<Status>>::new();
+        let mut children = SortedMap::<i32, Vec<Status>>::new();
         all.for_each(|status| children.entry(status.parent).or_default().push(status));
         let (mut parents, mut found) = (vec![self.ids[0]], Vec::new());
         while let Some(parent) = parents.pop() {

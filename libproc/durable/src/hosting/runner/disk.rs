@@ -1,6 +1,5 @@
 //! The directories of tasks without a cluster, their volumes and their kept files. Most functions block.
 
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
@@ -9,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};
+use small_code::SortedSet;
 use tempfile::{NamedTempFile, TempDir};
 
 use crate::methods::tasks::{Task, files};
@@ -80,7 +80,7 @@ impl Disk {
                     io::Error::other(format!("cannot mount the volume {name}: {error}"))
                 })?;
         }
-        for address in BTreeSet::from_iter(&task.files) {
+        for address in SortedSet::from_iter(&task.files) {
             let copy = directory.join(address.rsplit('/').next().unwrap_or_default());
             self.open(address)
                 .and_then(|mut file| io::copy(&mut file, &mut File::create(&copy)?))

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 
+use small_code::SortedMap;
+
 use super::machine::Machine;
 use crate::methods::tasks::Phase;
 
@@ -35,11 +37,11 @@ impl Agent {
 #[derive(Default)]
 pub(crate) struct Fleet {
     /// The machines by their hostnames.
-    pub(crate) agents: BTreeMap<String, Agent>,
+    pub(crate) agents: SortedMap<String, Agent>,
     /// The hostname of each volume. A volume outlasts the absence of its machine.
     pub(super) volumes: BTreeMap<String, String>,
     /// A loopback address for each hostname that was ever listed.
-    pub(super) addresses: BTreeMap<String, IpAddr>,
+    pub(super) addresses: SortedMap<String, IpAddr>,
 }
 
 impl Fleet {

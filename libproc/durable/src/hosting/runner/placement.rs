@@ -1,8 +1,7 @@
 //! Chooses machines for tasks without a cluster, by resources, volumes and constraints. Performs no I/O.
 
-use std::collections::BTreeMap;
-
 use constraints::{Rule, Siblings};
+use small_code::SortedMap;
 
 use super::fleet::Fleet;
 use super::machine::{Fields, Machine, Room, thousandths};
@@ -51,9 +50,9 @@ impl Need {
 #[derive(Default)]
 pub(super) struct Load {
     /// Resources by hostname.
-    used: BTreeMap<String, Room>,
+    used: SortedMap<String, Room>,
     /// Numbers of tasks by entity and hostname.
-    siblings: BTreeMap<String, BTreeMap<String, usize>>,
+    siblings: SortedMap<String, SortedMap<String, usize>>,
 }
 
 impl Load {

@@ -1,12 +1,12 @@
 //! The free and the published ports of tasks without a cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use small_code::{SortedMap, SortedSet};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -23,8 +23,8 @@ pub(super) type Published = tokio::sync::Mutex<TcpListener>;
 
 #[derive(Default)]
 pub(super) struct Ports {
-    taken: Mutex<BTreeSet<u16>>,
-    published: Mutex<BTreeMap<u16, Weak<Published>>>,
+    taken: Mutex<SortedSet<u16>>,
+    published: Mutex<SortedMap<u16, Weak<Published>>>,
 }
 
 /// Ports that no other attempt gets until this is dropped.

@@ -5,8 +5,9 @@
 
 mod placing;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use small_code::SortedMap;
 
 use super::abilities::Abilities;
 use super::fleet::Fleet;
@@ -50,7 +51,7 @@ struct Known {
     /// The machine of each node. For a waiting task, those on which it keeps its room.
     hostnames: Vec<String>,
     /// The phase and the place of each copy that has reported them, by index.
-    copies: BTreeMap<usize, (Phase, Place)>,
+    copies: SortedMap<usize, (Phase, Place)>,
     /// The end of the attempt, while a silent machine withholds it.
     withheld: Option<Box<Exit>>,
     /// The last status that its entity has confirmed.
@@ -60,7 +61,7 @@ struct Known {
     failures: u32,
     losses: u32,
     /// The number of the last failed attempt on each machine.
-    failed_on: BTreeMap<String, u32>,
+    failed_on: SortedMap<String, u32>,
     /// Time before which its event is not repeated.
     silent_until_ms: u64,
 }
@@ -86,7 +87,7 @@ pub(super) struct Progress {
 pub(super) struct Queue {
     pub(super) fleet: Fleet,
     abilities: Abilities,
-    tasks: BTreeMap<String, Known>,
+    tasks: SortedMap<String, Known>,
     /// The last value of [`Orders::stopped`].
     stopped: Vec<String>,
     has_scheduler: bool,
@@ -262,13 +263,13 @@ impl Queue {
             hostnames: replaced.map(|it| it.hostnames.clone()).unwrap_or_default(),
             added,
             state,
-            copies: BTreeMap::new(),
+            copies: SortedMap::new(),
             withheld: None,
             confirmed: None,
             placed_ms: 0,
             failures: 0,
             losses: 0,
-            failed_on: BTreeMap::new(),
+            failed_on: SortedMap::new(),
             silent_until_ms: 0,
         };
         self.tasks.entry(known.added.id.clone()).or_insert(known);

@@ -1,12 +1,13 @@
 //! The parts of a runner that differ between the processes of a host and the fakes of a test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+use small_code::SortedMap;
 use tokio::task::spawn_blocking;
 
 use super::abilities::Abilities;
@@ -31,7 +32,7 @@ pub(crate) struct Site {
     pub(super) ports: Ports,
     pub(super) page: Arc<Mutex<LocalTasks>>,
     /// The kept files of fakes, by their digests.
-    files: Mutex<BTreeMap<String, Bytes>>,
+    files: Mutex<SortedMap<String, Bytes>>,
     /// The fakes that fail their health checks, as `KIND/KEY/NAME`.
     pub(crate) unhealthy: Mutex<BTreeSet<String>>,
 }

@@ -5,7 +5,6 @@
 //! returns the call, which then reserves more.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use std::time::Duration;
 use entities::__private::{Method, ReplySizes};
 use entities::EntityError;
 use libproc::AskError;
+use small_code::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -42,7 +42,7 @@ struct Replies {
 
 /// The replies by kind and message.
 #[derive(Clone, Default)]
-pub(crate) struct Estimates(Rc<RefCell<BTreeMap<[&'static str; 2], Arc<Replies>>>>);
+pub(crate) struct Estimates(Rc<RefCell<SortedMap<[&'static str; 2], Arc<Replies>>>>);
 
 /// The connection whose task is running.
 struct Caller {

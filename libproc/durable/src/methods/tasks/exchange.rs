@@ -3,13 +3,14 @@
 //! The launcher sends a [`Report`] to any host, which compares it with the store and returns [`Orders`]. Hosts remember
 //! nothing, so an answer may be lost, late or repeated. Only an answer ends a task, and silence never does.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use entities::__private::{BegunAttempt, StoredTask};
+use entities::__private::{join_all, try_join_all};
 use entities::{Level, Store};
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::future::join;
 use serde::{Deserialize, Serialize};
+use small_code::SortedSet;
 use state::StorageError;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -133,7 +134,7 @@ impl Report {
     /// Returns the first of these stopped tasks that the launcher neither has nor will start. Their absence alone does
     /// not show that, because the report may be older than their launch.
     fn without_attempt(&self, stopped: &[String]) -> Vec<String> {
-        let mut obeyed = BTreeSet::from_iter(&self.stopped);
+        let mut obeyed = SortedSet::from_iter(&self.stopped);
         for id in self.waiting.iter().chain(&self.begun).chain(&self.stopping) {
             obeyed.remove(id);
         }
@@ -287,14 +288,14 @@ pub(crate) async fn first_tasks(store: &Store, most: usize) -> Stored<(Vec<Strin
 }
 
 /// Returns the orders for the tasks that must end. `unseen` are the begun tasks that were not found in the queue.
-async fn endings(store: &Store, unseen: &BTreeSet<&str>, revision: u32) -> Stored<Orders> {
+async fn endings(store: &Store, unseen: &SortedSet<&str>, revision: u32) -> Stored<Orders> {
     let mut orders = Orders::default();
     let found = try_join_all(unseen.iter().map(|id| store.has_task(id))).await?;
     let missing = Vec::from_iter(
         unseen.iter().zip(found).filter_map(|(id, is_found)| (!is_found).then_some(*id)),
     );
     // Read last, so that a task which is stopped meanwhile does not count as forgotten.
-    let mut stopped = BTreeSet::from_iter(store.stopped_task_ids(STOPPED_MAX).await?);
+    let mut stopped = SortedSet::from_iter(store.stopped_task_ids(STOPPED_MAX).await?);
     if revision == 0 {
         // Such a launcher can kill a task, but cannot confirm its end.
         orders.needs_upgrade = !stopped.is_empty();
@@ -318,8 +319,8 @@ async fn compare(store: &Store, report: &Report) -> Stored<Orders> {
     let mut orders = endings(store, &window.unseen, report.revision).await?;
     let ended = report.without_attempt(&orders.stopped);
     join_all(ended.into_iter().map(|id| end(store, id, Exit::stopped()))).await;
-    let stopping = BTreeSet::from_iter(report.stopping.iter().map(String::as_str));
-    let mut withdrawn = BTreeSet::from_iter(report.waiting.iter().map(String::as_str));
+    let stopping = SortedSet::from_iter(report.stopping.iter().map(String::as_str));
+    let mut withdrawn = SortedSet::from_iter(report.waiting.iter().map(String::as_str));
     let unknown =
         window.ids().into_iter().filter(|id| !withdrawn.remove(id) && !stopping.contains(id));
     let unknown = Vec::from_iter(unknown.map(str::to_owned));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortIndirect as _;
 
 use super::Task;
 
@@ -121,7 +122,8 @@ impl Offer {
 impl Offers {
     #[doc(hidden)]
     pub fn new(offers: Vec<Offer>, mut waiting: Vec<Waiting>, placed: Vec<Placed>) -> Offers {
-        waiting.sort_by(|a, b| super::window::order(&a.id).cmp(super::window::order(&b.id)));
+        waiting
+            .sort_indirect_by(|a, b| super::window::order(&a.id).cmp(super::window::order(&b.id)));
         Offers { offers, waiting, placed, accepted: Vec::new() }
     }
 

@@ -1,10 +1,10 @@
 //! The options of a task that hosts and launchers of 0.1.7 would ignore.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortedSet;
 
 use super::Task;
 
@@ -221,7 +221,7 @@ fn is_inside(path: &str) -> bool {
 }
 
 fn are_distinct<T: Ord>(items: impl ExactSizeIterator<Item = T>) -> bool {
-    items.len() == BTreeSet::from_iter(items).len()
+    items.len() == SortedSet::from_iter(items).len()
 }
 
 impl Options {

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 use super::Options;
 use super::files::{SCHEME, digest};
@@ -214,7 +215,7 @@ impl Task {
         let inputs = || self.files.iter().filter(|it| it.starts_with(SCHEME));
         let names = || inputs().filter_map(|it| Some(it[SCHEME.len()..].split_once('/')?.1));
         let is_output = |name: &str| matches!(name, "stdout" | "stderr");
-        let mut sources = BTreeMap::new();
+        let mut sources = SortedMap::new();
         let is_overwritten = self.files.iter().any(|url| {
             let earlier = sources.insert(url.rsplit('/').next(), digest(url));
             earlier.is_some_and(|earlier| earlier != digest(url))

@@ -3,9 +3,8 @@
 //!
 //! The id of a task is `CLASS/RANK/KEY`, and its key begins with its time.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use entities::__private::STOPPED;
+use small_code::{SortIndirect as _, SortedMap, SortedSet};
 
 /// Number of waiting tasks in the window, and so also the maximum number of their classes.
 pub(crate) const WINDOW: usize = 1000;
@@ -37,8 +36,8 @@ pub(crate) fn time_ms(id: &str) -> u64 {
 /// Collects the window from pages of ids.
 pub(super) struct Window<'a> {
     /// The tasks that have begun, and that no page has had so far.
-    pub(super) unseen: BTreeSet<&'a str>,
-    classes: BTreeMap<String, Vec<String>>,
+    pub(super) unseen: SortedSet<&'a str>,
+    classes: SortedMap<String, Vec<String>>,
     /// Number of waiting tasks that are read for each class.
     share: usize,
     /// The id after which the first page begins. The ids before it are read last.
@@ -49,14 +48,14 @@ pub(super) struct Window<'a> {
 impl<'a> Window<'a> {
     /// `waiting` is the previous window.
     pub(super) fn new(waiting: &[String], begun: &'a [String], now_ms: u64) -> Window<'a> {
-        let classes = BTreeSet::from_iter(waiting.iter().map(|id| class(id))).len();
+        let classes = SortedSet::from_iter(waiting.iter().map(|id| class(id))).len();
         let (unseen, share) = (begun.iter().map(String::as_str).collect(), WINDOW / classes.max(1));
         // Classes are hashes. Steps by the golden ratio cover them evenly, whatever their number.
         let turn = ((now_ms / TURN_MS) as u32).wrapping_mul(0x9e37_79b9);
         let start = if classes > WINDOW / 2 { format!("{turn:08x}") } else { String::new() };
         Window {
             unseen,
-            classes: BTreeMap::new(),
+            classes: SortedMap::new(),
             share: share.max(CLASS_MIN),
             start,
             has_wrapped: false,
@@ -96,13 +95,16 @@ impl<'a> Window<'a> {
             |at| self.classes.values().filter_map(move |ids| ids.get(at).map(String::as_str));
         let longest = self.classes.values().map(Vec::len).max().unwrap_or(0);
         let mut ids = Vec::from_iter((0..longest).flat_map(turn).take(WINDOW));
-        ids.sort_unstable_by_key(|id| order(id));
+        ids.sort_indirect_by_key(|id| order(id));
         ids
     }
 }
 
 #[cfg(test)]
 mod tests {
+
+    use std::collections::BTreeSet;
+
     use super::*;
 
     /// Returns the window of a queue, the tasks that were not seen, and the number of ids that were read.

@@ -1,7 +1,6 @@
 //! Transfers a backup in parts. The store is read only as fast as the parts are requested.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, Write};
 use std::rc::Rc;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use entities::Store;
 use futures_util::future::LocalBoxFuture;
+use small_code::SortedMap;
 use tokio::time::sleep;
 
 use super::{AdminError, Answer, Answers, Reply, Request};
@@ -61,7 +61,7 @@ struct Backup {
 
 /// The backups in progress, by their ids.
 #[derive(Default)]
-pub(super) struct Backups(Rc<RefCell<BTreeMap<u64, Backup>>>);
+pub(super) struct Backups(Rc<RefCell<SortedMap<u64, Backup>>>);
 
 impl Backups {
     /// Returns the id of a new backup. It is random, so that a restarted host does not continue another one.

@@ -1,10 +1,10 @@
 //! The commands of `tepui actors` and of the program's own options: they send requests, confirm, and print.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use entities::{Level, Work};
 use serde_json::{Value, json};
+use small_code::SortedSet;
 
 use super::text::{NOTHING, counted, one_line, table, table_of_failed_posts};
 use super::{
@@ -203,7 +203,7 @@ impl<'a, C: Console> Terminal<'a, C> {
         selection: Selection,
         decision: Option<Decision>,
     ) -> Result<(), C::Error> {
-        let mut done = BTreeSet::new();
+        let mut done = SortedSet::new();
         let Rows { rows, .. } = self.rows(&selection).await?;
         if rows.is_empty() {
             return self.console.line(NO_LINES);

@@ -1,10 +1,11 @@
 //! Selects waiting work, and retries or drops it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use entities::{Kinds, Store, Waiting, Work};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use small_code::SortedMap;
 
 use super::{Answer, EntityName};
 use crate::operations::member::hex;
@@ -171,7 +172,7 @@ impl Selection {
         decision: Decision,
     ) -> Answer<Vec<Resolved>> {
         let current = self.read(store, kinds).await?.into_iter();
-        let mut current: BTreeMap<_, _> = current.map(|work| (id_of(&work), work)).collect();
+        let mut current: SortedMap<_, _> = current.map(|work| (id_of(&work), work)).collect();
         let mut results = Vec::new();
         for id in ids {
             results.push(match (current.remove(id).as_ref(), decision) {

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use entities::__private::join_all;
 use entities::Store;
-use futures_util::future::join_all;
 use libproc::prelude::*;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

@@ -1,10 +1,11 @@
 //! Tests the direct links to other hosts. Membership does not, because gossip also travels through third hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use libproc::prelude::*;
+use small_code::SortedMap;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -48,7 +49,7 @@ pub(super) struct Pings {
     /// The hosts to which a ping is under way.
     pending: BTreeSet<SocketAddr>,
     /// Whether each host has answered the last ping that has ended.
-    answered: BTreeMap<SocketAddr, bool>,
+    answered: SortedMap<SocketAddr, bool>,
 }
 
 impl Pings {

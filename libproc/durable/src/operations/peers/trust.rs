@@ -3,11 +3,12 @@
 //! A copy of a database has the leases of the original's hosts, but they never change there. So a host counts only once
 //! its lease has changed or appeared.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use entities::__private::OtherLease;
+use small_code::SortedMap;
 use tokio::time::Instant;
 
 /// Time in which a host notices another one. Longer than the intervals at which leases are renewed and read.
@@ -29,7 +30,7 @@ struct Seen {
 /// The leases of other hosts, by id.
 #[derive(Default)]
 pub(super) struct Trust {
-    seen: BTreeMap<String, Seen>,
+    seen: SortedMap<String, Seen>,
     /// Time of the last reading. `None`: there was none.
     read: Option<Instant>,
 }

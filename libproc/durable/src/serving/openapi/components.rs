@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
+use small_code::SortedSet;
 
 /// Beginning of the references to schemas.
 pub(super) const SCHEMAS: &str = "#/components/schemas/";
@@ -49,8 +50,8 @@ pub(super) fn has_type(schema: &Value, name: &str) -> bool {
 }
 
 /// Returns the JSON types that a schema allows, through its references and alternatives.
-pub(super) fn types<'a>(schema: &'a Value, components: &'a Components) -> BTreeSet<&'a str> {
-    let (mut found, mut visited, mut pending) = (BTreeSet::new(), BTreeSet::new(), vec![schema]);
+pub(super) fn types<'a>(schema: &'a Value, components: &'a Components) -> SortedSet<&'a str> {
+    let (mut found, mut visited, mut pending) = (SortedSet::new(), SortedSet::new(), vec![schema]);
     while let Some(schema) = pending.pop() {
         if schema.get("type").is_some() {
             found.extend(own_types(schema));

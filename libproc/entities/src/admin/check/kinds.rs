@@ -1,9 +1,9 @@
 //! The kinds of a program, and whether they can run stored posts, timers and steps.
 
 use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use small_code::SortedMap;
 use values::Decoder;
 
 use super::arguments::{Checked, check_arguments};
@@ -20,7 +20,7 @@ use crate::instance::shell::Shell;
 
 /// The kinds of entities of a program, for [`Store::check`](crate::Store::check).
 #[derive(Clone, Default)]
-pub struct Kinds(pub(super) BTreeMap<&'static str, Kind>);
+pub struct Kinds(pub(super) SortedMap<&'static str, Kind>);
 
 #[derive(Clone)]
 pub(super) struct Kind {

@@ -1,7 +1,8 @@
 //! One pass of a check over all entities and posts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use small_code::SortedMap;
 use tokio::task::coop::consume_budget;
 
 use super::error::CheckError;
@@ -73,7 +74,7 @@ impl EntityStore {
         kinds: &'a Kinds,
         raised: &mut BTreeSet<String>,
     ) -> Result<Candidate<'a>, CheckError> {
-        let mut histories = BTreeMap::new();
+        let mut histories = SortedMap::new();
         for (name, kind) in &kinds.0 {
             let served = self.list::<u64>(&served_of(name)).await?.0;
             let earlier = self.stored_changes(name).await?.map(|(accepted, _)| accepted);

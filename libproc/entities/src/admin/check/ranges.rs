@@ -3,11 +3,12 @@
 //! Records, snapshots and archives are three ranges of variables, which are read at different times. An entity whose
 //! parts may not belong together is left to [`EntityStore::read_with_record`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use futures_util::future::try_join;
 use serde_bytes::ByteBuf;
+use small_code::SortedMap;
 use state::{Entry, Page, StorageError, Version};
 
 use crate::forms::level::is_marker;
@@ -108,7 +109,7 @@ pub(super) struct EntityReader<'a> {
     /// Position of the next page of records. `None`: the last one was read.
     next: Option<String>,
     /// See [`StoredState::default`], by kind.
-    defaults: BTreeMap<String, Option<Bytes>>,
+    defaults: SortedMap<String, Option<Bytes>>,
 }
 
 impl<'a> EntityReader<'a> {
@@ -117,7 +118,7 @@ impl<'a> EntityReader<'a> {
             store,
             listed: VecDeque::new(),
             next: Some(String::new()),
-            defaults: BTreeMap::new(),
+            defaults: SortedMap::new(),
         }
     }
 

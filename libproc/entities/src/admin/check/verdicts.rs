@@ -1,8 +1,7 @@
 //! Decides whether a version can run one stored entity or post. Performs no I/O.
 
-use std::collections::BTreeMap;
-
 use parking_lot::Mutex;
+use small_code::SortedMap;
 use state::{Entry, StorageError};
 
 use super::arguments::{Checked, differences};
@@ -105,7 +104,7 @@ fn report_unreadable(kind: &str, key: &str, error: &str) {
 pub(super) struct Candidate<'a> {
     pub(super) kinds: &'a Kinds,
     /// One history for each of the kinds.
-    pub(super) histories: BTreeMap<&'static str, History>,
+    pub(super) histories: SortedMap<&'static str, History>,
 }
 
 impl Candidate<'_> {

@@ -1,9 +1,10 @@
 //! Decodes records, whose stored form spreads each item of work over four maps.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde::Deserialize;
 use serde_bytes::ByteBuf;
+use small_code::SortedMap;
 
 use super::{Owner, Record, Replied, decode};
 use crate::forms::index::Entries;
@@ -31,20 +32,20 @@ pub(super) struct StoredRecord {
     #[serde(default)]
     pub(super) archived: u64,
     #[serde(rename = "reminders", default)]
-    pub(super) timers: BTreeMap<String, u64>,
+    pub(super) timers: SortedMap<String, u64>,
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(super) replies: VecDeque<Replied>,
     #[serde(default)]
     pub(super) batches_until_ms: u64,
     /// The attempts of work, and the marks: earlier releases preserve the names without a timer.
-    #[serde(rename = "panics", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) failures: BTreeMap<String, u32>,
+    #[serde(rename = "panics", default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(super) failures: SortedMap<String, u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) raised_at: Option<u64>,
-    #[serde(rename = "scheduled", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) actions: BTreeMap<String, TimerAction>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) timings: BTreeMap<String, Timing>,
+    #[serde(rename = "scheduled", default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(super) actions: SortedMap<String, TimerAction>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(super) timings: SortedMap<String, Timing>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) json_at: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,7 +71,7 @@ pub(super) struct Later<R> {
 
 impl From<StoredRecord> for Record {
     fn from(mut stored: StoredRecord) -> Record {
-        let mut work = BTreeMap::new();
+        let mut work = SortedMap::new();
         for (name, due_ms) in stored.timers {
             let timer = Timer { due_ms, timing: stored.timings.remove(&name) };
             let (attempts, action) = (stored.failures.remove(&name), stored.actions.remove(&name));
@@ -110,6 +111,8 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::forms::record::encode;
     use crate::forms::work::StepState;

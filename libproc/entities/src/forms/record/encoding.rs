@@ -3,11 +3,11 @@
 //! Each change of an entity encodes its record with several replies. serde writes each name and marker with a call of
 //! its own, which takes several times as long.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
 use serde::Serialize;
+use small_code::SortedMap;
 
 use super::{Owner, Record, Replied};
 use crate::forms::timing::Timing;
@@ -184,7 +184,7 @@ pub(crate) fn encode_replies(replies: &[Replied]) -> Vec<u8> {
 #[derive(Default)]
 struct WorkMaps<'a> {
     timers: Vec<(&'a str, u64)>,
-    failures: BTreeMap<&'a str, u32>,
+    failures: SortedMap<&'a str, u32>,
     actions: Vec<(&'a str, ActionRef<'a>)>,
     timings: Vec<(&'a str, Timing)>,
 }

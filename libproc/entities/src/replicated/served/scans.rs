@@ -1,12 +1,12 @@
 //! The scans that clients are reading from a replica. Each keeps the variables of its moment, which share their memory
 //! with the current ones.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::TryStreamExt as _;
 use parking_lot::Mutex;
+use small_code::SortedMap;
 use state::{Entry, Scan, StorageError};
 use tokio::time::Instant;
 
@@ -15,7 +15,7 @@ const PART: u64 = 1 << 20;
 
 /// The scans by id, each with the time of its last use.
 #[derive(Clone, Default)]
-pub(super) struct Scans(Arc<Mutex<BTreeMap<u64, (Scan, Instant)>>>);
+pub(super) struct Scans(Arc<Mutex<SortedMap<u64, (Scan, Instant)>>>);
 
 impl Scans {
     /// Time after which a scan that is not read may be dropped.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use small_code::{SortedMap, SortedSet};
 use state::{Change, Entry, Version};
 
 use super::Journal;
@@ -17,26 +18,26 @@ const COSTLY_ITEMS: usize = 256;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overflow {
-    items: BTreeMap<String, StoredWork>,
+    items: SortedMap<String, StoredWork>,
     /// Due times and names of the items with timers.
-    timers: BTreeSet<(u64, String)>,
+    timers: SortedSet<(u64, String)>,
     /// Names of the steps and tasks by their ids.
     ids: BTreeMap<String, String>,
-    amounts: BTreeMap<WorkKind, Amount>,
+    amounts: SortedMap<WorkKind, Amount>,
     /// The timers that were moved for a clock that was set back: when each was set, and its name.
-    moved: BTreeSet<(u64, String)>,
+    moved: SortedSet<(u64, String)>,
     /// None of the other timers was set after this time, in milliseconds since 1970. `None`: there are none.
     set_ms: Option<u64>,
     /// The delay of no moved timer begins after this time, in milliseconds since 1970.
     moved_start_ms: u64,
     /// Versions of the variables by the names of their items, including the write in progress.
-    versions: BTreeMap<String, Version>,
+    versions: SortedMap<String, Version>,
     /// Like `versions`, with the names and versions of the entries in the queue of tasks.
-    queued: BTreeMap<String, (String, Version)>,
+    queued: SortedMap<String, (String, Version)>,
     /// Names of the items that have changed since the last write.
     unwritten: BTreeSet<String>,
     /// The changed items as they were at the [checkpoint](Journal::checkpoint). `None`: there is no checkpoint.
-    saved: Option<BTreeMap<String, Saved>>,
+    saved: Option<SortedMap<String, Saved>>,
 }
 
 /// The entries for one name in the maps of an [`Overflow`]. `None`: that map had no entry.
@@ -61,7 +62,7 @@ impl Overflow {
         self.versions.insert(name, version);
     }
 
-    pub(super) fn items(&self) -> &BTreeMap<String, StoredWork> {
+    pub(super) fn items(&self) -> &SortedMap<String, StoredWork> {
         &self.items
     }
 
@@ -116,7 +117,7 @@ impl Overflow {
     pub(super) fn checkpoint(&mut self) -> Overflow {
         let Overflow { set_ms, moved_start_ms, .. } = *self;
         let unwritten = self.unwritten.clone();
-        self.saved = Some(BTreeMap::new());
+        self.saved = Some(SortedMap::new());
         unwritten.iter().for_each(|name| self.save(name)); // the next write changes their versions
         Overflow { set_ms, moved_start_ms, unwritten, ..Overflow::default() }
     }

@@ -1,8 +1,9 @@
 //! The [work outside the record](crate::forms::pending) in the journal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use small_code::{SortedMap, SortedSet};
 use state::{Change, Version};
 
 use super::Journal;
@@ -40,7 +41,7 @@ impl Item {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct PendingWork {
-    items: BTreeMap<PendingId, Item>,
+    items: SortedMap<PendingId, Item>,
     /// The changes since the last write, in their order, each with the removed item. `None`: it was added.
     changes: Vec<(PendingId, Option<Item>)>,
     /// Size of all items in bytes.
@@ -48,19 +49,19 @@ pub(super) struct PendingWork {
     /// The disconnect posts of subscribers. The bytes include the large arguments of those in their grace period.
     disconnect_posts: Amount,
     /// The disconnect posts that have names, sorted by name.
-    named: BTreeSet<(String, PendingId)>,
+    named: SortedSet<(String, PendingId)>,
     /// Sequences of the timers that this instance has made from disconnect posts below level 4, where the store cannot
     /// record that. May include timers that have ended.
-    released: BTreeSet<u64>,
+    released: SortedSet<u64>,
     /// The changed items as they were at the [checkpoint](Journal::checkpoint). `None`: there is no checkpoint.
-    saved: Option<BTreeMap<PendingId, Option<Item>>>,
+    saved: Option<SortedMap<PendingId, Option<Item>>>,
 }
 
 impl PendingWork {
     /// Returns a copy without the items, and begins to save those that change.
     pub(super) fn checkpoint(&mut self) -> PendingWork {
         let (changes, released) = (self.changes.clone(), self.released.clone());
-        self.saved = Some(BTreeMap::new());
+        self.saved = Some(SortedMap::new());
         changes.iter().for_each(|(id, _)| self.save(*id)); // the next write changes their versions
         PendingWork { changes, released, ..PendingWork::default() }
     }

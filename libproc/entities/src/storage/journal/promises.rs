@@ -1,9 +1,10 @@
 //! An index of the open promises, so that neither a method nor a waiting request visits all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use delivery::RequestId;
+use small_code::SortedMap;
 
 use super::Journal;
 use crate::forms::fingerprint::Fingerprint;
@@ -13,7 +14,7 @@ use crate::forms::work::{StoredWork, name};
 pub(super) struct PromiseIndex {
     ids: Arc<BTreeSet<u128>>,
     /// Ids of the promises by those of their requests.
-    by_request: BTreeMap<u128, u128>,
+    by_request: SortedMap<u128, u128>,
 }
 
 /// Returns the ids of a promise and of its request, if it has one. `None` for other work.

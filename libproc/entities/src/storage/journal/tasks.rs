@@ -1,7 +1,6 @@
 //! The entries in the [queue of tasks](crate::forms::task), which follow from the record.
 
-use std::collections::BTreeSet;
-
+use small_code::SortedSet;
 use state::{Change, Version};
 
 use super::{Journal, Stored};
@@ -17,7 +16,8 @@ impl Journal {
 
     /// Adds the changes of the queue to a write.
     pub(super) fn write_tasks(&self, stored: &mut Stored, changes: &mut Vec<Change>) {
-        let ids: BTreeSet<&str> = self.record.work.values().filter_map(|it| it.task_id()).collect();
+        let ids: SortedSet<&str> =
+            self.record.work.values().filter_map(|it| it.task_id()).collect();
         for (id, expected) in stored.tasks.extract_if(.., |id, _| !ids.contains(id.as_str())) {
             changes.push(Change::Expunge { name: entry_name(&id), expected });
         }

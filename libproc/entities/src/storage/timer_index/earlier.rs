@@ -3,10 +3,10 @@
 //!
 //! An entry is added before its timer is stored, and may have an earlier time than the record, never a later one.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libproc::__private::fnv1a;
+use small_code::SortedMap;
 use state::{Change, Entry, Storage, StorageError, Version};
 
 use super::OVERDUE_MS;
@@ -18,7 +18,7 @@ const MAPS: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Times by entity key, in milliseconds since 1970.
-type Map = BTreeMap<String, u64>;
+type Map = SortedMap<String, u64>;
 
 fn prefix_of(kind: &str) -> String {
     format!("reminders/{kind}/")

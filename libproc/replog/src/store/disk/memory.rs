@@ -3,12 +3,12 @@
 //! In a [crash](MemoryDisk::crash), each sector that was written but not synced may be lost. Other
 //! faults are set in [`Faults`].
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::Rng;
+use small_code::SortedMap;
 
 use super::{Disk, DiskFile};
 
@@ -21,7 +21,7 @@ pub struct MemoryDisk(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    files: BTreeMap<String, Arc<Mutex<Content>>>,
+    files: SortedMap<String, Arc<Mutex<Content>>>,
     faults: Faults,
     /// Number of crashes. File handles opened before a crash cannot be used.
     crashes: u64,

@@ -1,11 +1,12 @@
 //! Prepares the files of a store for writing: [`Opening::open`] lists the steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use small_code::{SortedMap, SortedSet};
 
 use super::reader::{Contents, Shared};
 use super::{SegmentedStore, Spare, create};
@@ -21,21 +22,21 @@ use crate::store::superblock::{self, Superblock};
 use crate::store::{Key, LogStore as _, Record};
 
 /// Paths and handles of the segments, by number.
-type Files = BTreeMap<u64, (String, Arc<dyn DiskFile>)>;
+type Files = SortedMap<u64, (String, Arc<dyn DiskFile>)>;
 
 /// A store whose files were read, but not changed yet.
 pub(super) struct Opening {
     superblock: Superblock,
     watermark: u64,
     /// Condition of each segment.
-    shapes: BTreeMap<u64, Shape>,
+    shapes: SortedMap<u64, Shape>,
     /// Numbers of the segments that have hints.
-    hints: BTreeSet<u64>,
+    hints: SortedSet<u64>,
     index: Index,
     /// For each segment, its highest slot plus one.
-    tops: BTreeMap<u64, u64>,
+    tops: SortedMap<u64, u64>,
     /// Records of each segment.
-    held: BTreeMap<u64, Vec<Held>>,
+    held: SortedMap<u64, Vec<Held>>,
     damage: Vec<FoundDamage>,
     torn: Vec<TornWrite>,
 }
@@ -46,7 +47,7 @@ struct FoundDamage {
     position: u64,
     damage: Damage,
     /// The last metadata before the damage.
-    metas: BTreeMap<u64, Location>,
+    metas: SortedMap<u64, Location>,
 }
 
 /// A write that was interrupted by a crash.
@@ -76,11 +77,11 @@ impl Opening {
         let mut opening = Opening {
             superblock: walk.superblock,
             watermark: walk.watermark,
-            shapes: BTreeMap::new(),
+            shapes: SortedMap::new(),
             hints: walk.hints.clone(),
             index: Index::default(),
-            tops: BTreeMap::new(),
-            held: BTreeMap::new(),
+            tops: SortedMap::new(),
+            held: SortedMap::new(),
             damage: Vec::new(),
             torn: Vec::new(),
         };
@@ -166,7 +167,7 @@ impl Opening {
 
     /// Opens all segments. Writes their heads again where these are damaged.
     fn open_segments(&self, disk: &dyn Disk) -> Result<Files, StoreError> {
-        let mut files = BTreeMap::new();
+        let mut files = SortedMap::new();
         for (number, shape) in &self.shapes {
             let name = segment::name(*number);
             let path = disk.path(&name);

@@ -1,9 +1,9 @@
 //! Reading records while others are written.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use small_code::SortedMap;
 
 use crate::store::disk::{self, DiskFile};
 use crate::store::frame::{self, Kind};
@@ -20,7 +20,7 @@ pub(super) struct Shared {
 
 pub(super) struct Contents {
     pub(super) index: Index,
-    pub(super) files: BTreeMap<u64, (String, Arc<dyn DiskFile>)>,
+    pub(super) files: SortedMap<u64, (String, Arc<dyn DiskFile>)>,
 }
 
 /// Reads records while others are written. Cheap to clone.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use small_code::Collect;
 use types::Role;
-use types::small_code::Collect;
 
 use super::{NotAllowed, Requester};
 use crate::access::{EVERYONE, Grant, Level, Object, Permission, Rules};

@@ -1,7 +1,7 @@
 //! What a client may see, and its rights for display.
 
 use serde::{Deserialize, Serialize};
-use types::small_code::Collect;
+use small_code::Collect;
 use types::{ExecutorInfo, FrameworkInfo, Resource, Resources, Role, Task};
 
 use super::acting::ROOT;

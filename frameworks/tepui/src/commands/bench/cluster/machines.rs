@@ -1,9 +1,8 @@
 //! Decides which agents take part.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
 use api::master::{AgentState, AgentSummary};
+use small_code::SortedMap;
 use types::{AgentId, AgentProperties, Constraint, Resources, Siblings};
 
 use crate::views::agent_state;
@@ -51,7 +50,7 @@ impl Selection {
         {
             bail!("the cluster has no machine {name:?}: see `tepui agents`");
         }
-        let mut counts = BTreeMap::<&str, u32>::new();
+        let mut counts = SortedMap::<&str, u32>::new();
         for agent in agents {
             *counts.entry(&agent.hostname).or_default() +=
                 u32::from(agent.state == AgentState::Active);

@@ -1,10 +1,10 @@
 //! Decides which machines, links and directions stand out.
 
 use std::cmp::{Ordering, max_by};
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Serialize;
+use small_code::SortedSet;
 
 /// Minimum factor by which an outlier is slower than the reference.
 pub(super) const FACTOR: f64 = 3.0;
@@ -110,7 +110,7 @@ pub(super) fn suspects(all: &[Figures<'_>]) -> Vec<usize> {
 
 /// Returns the slow machine that explains the most directions.
 fn slow_machine<'a>(directions: &[Compared<'a>]) -> Option<(&'a str, Slowdown)> {
-    let machines = BTreeSet::from_iter(directions.iter().flat_map(|(ends, _)| *ends));
+    let machines = SortedSet::from_iter(directions.iter().flat_map(|(ends, _)| *ends));
     let slow = machines.into_iter().filter_map(|machine| {
         let least = |end: usize| {
             let own = directions.iter().filter(|(ends, _)| ends[end] == machine).map(|it| it.1);

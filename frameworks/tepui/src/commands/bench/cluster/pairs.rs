@@ -3,7 +3,9 @@
 //! Each pair continues from a machine of the previous one if it can, so that only one actor has to start. The partner
 //! is the machine with the fewest pairs so far, so a sample covers the machines evenly.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use small_code::SortedMap;
 
 /// Returns the number of pairs among this number of machines.
 pub(super) fn count(machines: usize) -> usize {
@@ -13,7 +15,7 @@ pub(super) fn count(machines: usize) -> usize {
 /// The progress of a run.
 pub(super) struct Pairs {
     /// The usable machines, each with the usable machines with which it was measured.
-    partners: BTreeMap<usize, BTreeSet<usize>>,
+    partners: SortedMap<usize, BTreeSet<usize>>,
     /// The second machine of the previous pair.
     last: usize,
     done: usize,

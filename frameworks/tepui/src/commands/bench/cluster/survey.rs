@@ -2,7 +2,6 @@
 //!
 //! Pairs at the same time could share a switch, and would slow each other down. So two probes are enough.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actors::fleet::End;
@@ -10,6 +9,7 @@ use actors::{Cluster, Remote, SpawnError};
 use anyhow::{Context as _, Result, bail};
 use libproc::{Blob, Pid};
 use measure::page;
+use small_code::SortedMap;
 use tokio::time::timeout;
 use types::Constraint;
 
@@ -36,7 +36,7 @@ pub(super) struct Survey<'a> {
 }
 
 /// The running probes, by the number of their machine.
-type Probes = BTreeMap<usize, Pid<ProbeProtocol>>;
+type Probes = SortedMap<usize, Pid<ProbeProtocol>>;
 
 /// The number of a machine whose probe did not start or was lost, and the reason.
 type Lost = (usize, anyhow::Error);

@@ -1,6 +1,6 @@
 //! Decides which waiting tasks get machines next: by their order, or as the scheduler of the program chooses.
 
-use std::collections::BTreeSet;
+use small_code::{SortIndirect as _, SortedSet};
 
 use super::{Known, Queue, State};
 use crate::hosting::runner::abilities::{Abilities, RUNNING_MAX};
@@ -33,7 +33,7 @@ impl Queue {
     /// Returns the tasks that may start, either those that the scheduler places or the others. It places no gangs.
     /// Tasks that keep a room are first, so that no other task takes it.
     fn startable(&self, for_scheduler: bool, now_ms: u64) -> Vec<&Known> {
-        let taken = BTreeSet::from_iter(self.placed().map(|known| known.added.names()));
+        let taken = SortedSet::from_iter(self.placed().map(|known| known.added.names()));
         let mut tasks =
             Vec::from_iter(self.tasks.values().filter(|Known { added, state, .. }| {
                 matches!(state, State::Waiting(from_ms) if *from_ms <= now_ms)
@@ -72,7 +72,7 @@ impl Queue {
 
     /// Places tasks in their order. One that waits for room books machines, so that later ones cannot starve it.
     fn place(&mut self, now_ms: u64) {
-        let (mut usage, mut booked) = (self.load(now_ms), BTreeSet::new());
+        let (mut usage, mut booked) = (self.load(now_ms), SortedSet::new());
         for id in Vec::from_iter(self.startable(false, now_ms).iter().map(|it| it.added.id.clone()))
         {
             let (Known { need, hostnames, failed_on, .. }, (load, left)) =
@@ -83,8 +83,9 @@ impl Queue {
             if *left == 0 || machines.is_empty() && hostnames.is_empty() {
                 break;
             }
-            machines
-                .sort_by_key(|it| (!hostnames.contains(&it.hostname), failed_on.get(&it.hostname)));
+            machines.sort_indirect_by_key(|it| {
+                (!hostnames.contains(&it.hostname), failed_on.get(&it.hostname))
+            });
             if let Some(chosen) = load.choose(&self.fleet, need, &machines, |it| load.free(it)) {
                 self.start(&id, chosen, &mut usage, now_ms);
             } else if let Some(later) = load.choose(&self.fleet, need, &machines, |it| it.room) {
@@ -102,7 +103,7 @@ impl Queue {
             let Machine { hostname, attributes, .. } = machine.clone();
             Offer { hostname, attributes, cpus, mem_mib, disk_mib, gpus, number }
         });
-        let kept = BTreeSet::from_iter(tasks.iter().flat_map(|known| &known.hostnames));
+        let kept = SortedSet::from_iter(tasks.iter().flat_map(|known| &known.hostnames));
         let waiting = tasks.iter().map(|Known { added, need, hostnames, .. }| {
             let allowed = machines.iter().filter(|(_, it)| {
                 (!kept.contains(&it.hostname) || hostnames.contains(&it.hostname))
