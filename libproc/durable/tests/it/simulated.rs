@@ -301,7 +301,7 @@ fn check(
 
 #[test]
 fn work_takes_effect_once_despite_faults() {
-    sim::check(sim::seeds(1), |seed| {
+    sim::check(sim::seeds(3), |seed| {
         assert_eq!(violations(seed, None, |store| store), BTreeSet::new())
     });
 }
