@@ -80,6 +80,7 @@ impl Shelf {
 
     #[subscription]
     pub fn echo(&self, last_event_id: String) -> String {
+        assert_ne!(last_event_id, "panic");
         last_event_id
     }
 }
@@ -96,6 +97,14 @@ fn routes() -> Router<Client> {
     };
     let follow = async |State(client): State<Client>, LastEventId(after)| {
         client.get::<Shelf>("a").follow(0).after(after).await
+    };
+    // Like a WebSocket, this subscribes in a task of its own.
+    let spawned = async |State(client): State<Client>, Path(key): Path<String>| {
+        let subscribed =
+            tokio::spawn(
+                async move { client.get::<Shelf>(key).follow(TEXT).await.map(|_| text(0)) },
+            );
+        subscribed.await.unwrap()
     };
     let events = async || {
         let events =
@@ -120,6 +129,7 @@ fn routes() -> Router<Client> {
         .route("/sized/{bytes}", get(sized))
         .route("/render", post(async || text(FILE)))
         .route("/follow", get(follow))
+        .route("/spawned/{key}", get(spawned))
         .route("/events", get(events).post(events))
         .route("/socket", get(socket))
 }
@@ -200,6 +210,7 @@ async fn mixed_clients_get_whole_responses_within_the_memory() {
         (30, "POST /shelf/KEY/page HTTP/1.1", "", TEXT),
         (30, "POST /shelf/KEY/wait HTTP/1.1", "", 0),
         (30, "GET /shelf/KEY/follow?bytes=100000 HTTP/1.0", "", 100_000),
+        (100, "GET /spawned/KEY HTTP/1.1", "", 0),
         (30, "GET /events HTTP/1.1", "", 3 * TEXT),
         (30, "POST /events HTTP/1.1", small, 3 * TEXT),
         (30, "GET /socket HTTP/1.1\r\nUpgrade: websocket", "", 128 << 10),
@@ -289,4 +300,15 @@ async fn position_in_the_query_counts_unless_a_header_has_one() {
         send("GET /shelf/a/echo?last_event_id=own~ HTTP/1.1", "").await,
         r#""value":"own~"#
     );
+}
+
+#[tokio::test]
+async fn subscription_that_panics_is_not_repeated() {
+    let host = Host::start();
+    for key in 0..10 {
+        let (head, mut response) =
+            (format!("GET /shelf/{key}/echo?last_event_id=panic HTTP/1.1"), Vec::new());
+        host.send(&head, "").await.read_until(b'}', &mut response).await.unwrap();
+        assert_contains!(String::from_utf8_lossy(&response), "Internal Server Error", "panicked");
+    }
 }

@@ -26,6 +26,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Size in bytes of the missed events that a subscriber reads ahead, and of a snapshot that counts as small.
 const SMALL: usize = 16 << 10;
+/// Maximum number of missed events that a subscriber reads at once. Leaves room in the throttle for others.
+const PAGE_MAX: usize = 16;
 
 /// An update with its encoded value.
 #[doc(hidden)]
@@ -72,7 +74,7 @@ struct Connection {
     /// `None`: it was returned.
     snapshot: Option<RawUpdate>,
     /// Delays other snapshots while a large one waits behind missed events. `None`: it does not wait, or is small.
-    turn: Option<Turn>,
+    turn: Option<[Turn; 2]>,
     /// Number of the next event, as the instance counts them, and the batch that may contain it.
     next: u64,
     batch: Option<Arc<Batch>>,
@@ -149,7 +151,7 @@ impl RawSubscription {
 
     /// Returns the next missed event, or else the snapshot. `None`: the event has expired, or the store has failed.
     async fn catch_up(&mut self) -> Option<RawUpdate> {
-        let Connection { subscriber, missed, snapshot, turn, .. } = self.connection.as_mut()?;
+        let Connection { missed, snapshot, turn, .. } = self.connection.as_mut()?;
         let first = self.position.map_or(0, |position| position.number) + 1;
         let last = match snapshot {
             Some(RawUpdate::Snapshot { position, is_resumed: true, .. })
@@ -164,7 +166,8 @@ impl RawSubscription {
         };
         if missed.is_empty() {
             let entity = (self.router.kind(), &*self.key);
-            let (throttle, remaining) = (&subscriber.missed, (last.number - first + 1) as usize);
+            let (throttle, remaining) =
+                (&self.store.feeds.missed, PAGE_MAX.min((last.number - first + 1) as usize));
             let (_turn, count) = throttle.enter(|| throttle.count_for(SMALL).min(remaining)).await;
             let numbers = first..=first + count as u64 - 1;
             let page =
@@ -202,13 +205,16 @@ impl RawSubscription {
     async fn join(&mut self) -> Result<(), Ended> {
         let mut after = self.position;
         if let Some(position) = after {
-            let is_stored =
-                published::has(&*self.store.storage, (self.router.kind(), &self.key), position)
-                    .await;
+            let (throttle, entity) =
+                (&self.store.feeds.positions, (self.router.kind(), &*self.key));
+            let _turn = throttle.enter(|| 1).await;
+            let found = published::find(&*self.store.storage, entity, position).await;
             let failed = |error: state::StorageError| {
                 Ended::Failed(EntityError::NotStarted(NotStarted::Store(error.to_string())))
             };
-            after = is_stored.map_err(failed)?.then_some(position);
+            let (is_stored, bytes) = found.map_err(failed)?;
+            throttle.sizes.record(bytes.max(1));
+            after = is_stored.then_some(position);
         }
         let joined =
             self.store.feeds.join(&self.router, &self.key, self.message.clone(), after).await;

@@ -15,6 +15,13 @@ pub(crate) struct StoredState {
     pub(crate) events: Vec<ByteBuf>,
 }
 
+impl StoredState {
+    pub(crate) fn bytes(&self) -> usize {
+        let events: usize = self.events.iter().map(|event| event.len()).sum();
+        events + self.snapshot.as_ref().map_or(0, Bytes::len)
+    }
+}
+
 /// What the entities of a kind can read in the version of this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Readable {

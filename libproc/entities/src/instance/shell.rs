@@ -255,6 +255,10 @@ impl<A: Entity> Shell<A> {
             inner.closed_post(name, ctx);
         }
         if !is_intact {
+            // The write may end the process at once.
+            if let Some(direct) = inner.handler.take_direct() {
+                direct.fail(refusal.clone().unwrap_or(AskError::Panicked));
+            }
             inner.life.advance(life::Event::Panic(panic));
             ctx.pause();
         }

@@ -33,6 +33,8 @@ const STARTS_MAX: usize = 256;
 /// Maximum time for which a start waits for room, and the interval at which it checks.
 const PATIENCE: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_millis(2);
+/// Minimum interval of the warnings about refused starts.
+const WARNING: Duration = Duration::from_secs(60);
 
 /// Asks an entity to stop. It does, or calls [`Seat::stay`].
 type Stop = Box<dyn Fn() + Send>;
@@ -57,6 +59,8 @@ struct Clock {
     /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed
     /// since. `None`: memory is not short.
     ceiling: Option<(usize, usize)>,
+    /// Time of the last warning about refused starts. `None`: there was none.
+    warned: Option<Instant>,
 }
 
 struct Resident {
@@ -188,7 +192,16 @@ impl Residents {
             }
             if is_late {
                 // No start follows that would notice the end of the shortage.
-                self.clock.lock().observe(shortage());
+                let mut clock = self.clock.lock();
+                clock.observe(shortage());
+                if clock.warned.is_none_or(|warned| warned.elapsed() >= WARNING) {
+                    clock.warned = Some(Instant::now());
+                    tracing::warn!(
+                        running = clock.residents.len(),
+                        "this host lacks the memory to start entities, because the running ones have work or \
+                         subscribers: give it more memory, or add hosts"
+                    );
+                }
                 return None;
             }
             sleep(AGAIN).await;

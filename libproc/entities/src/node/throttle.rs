@@ -1,4 +1,5 @@
-//! Limits the memory of the values that are fetched for single subscribers: snapshots and missed events.
+//! Limits the memory of the values that are fetched for subscribers and watchers: snapshots, missed events and
+//! states.
 //!
 //! A program may stop polling a subscription at any point. So turns expire, and a waiter holds nothing.
 
@@ -11,14 +12,14 @@ use tokio::time::{Instant, timeout};
 
 use crate::node::reply_sizes::ReplySizes;
 
-/// Maximum expected size in bytes of the values that are on their way, and their maximum number.
+/// Maximum expected size in bytes of the values that are on their way, and their usual maximum number.
 const BYTES_MAX: usize = 2 << 20;
 const VALUES_MAX: usize = 32;
 /// Time after which a turn no longer counts.
 const TURN: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
 pub(crate) struct Throttle {
+    values_max: usize,
     /// The sizes of recent values.
     pub(crate) sizes: ReplySizes,
     /// The number of values and the end of each turn.
@@ -36,10 +37,21 @@ impl Drop for Turn {
     }
 }
 
+impl Default for Throttle {
+    fn default() -> Throttle {
+        Throttle::new(VALUES_MAX)
+    }
+}
+
 impl Throttle {
+    pub(crate) fn new(values_max: usize) -> Throttle {
+        let (sizes, turns, ended) = Default::default();
+        Throttle { values_max, sizes, turns, ended }
+    }
+
     /// Returns how many values probably fit into `bytes`: at least one, and only one while their size is unknown.
     pub(crate) fn count_for(&self, bytes: usize) -> usize {
-        bytes.checked_div(self.sizes.bytes()).unwrap_or(1).clamp(1, VALUES_MAX)
+        bytes.checked_div(self.sizes.bytes()).unwrap_or(1).clamp(1, self.values_max)
     }
 
     /// Waits until some values may be fetched. Returns their `count` at that time.

@@ -1,22 +1,26 @@
 //! Follows the stored state of single entities. A node has one reader for each watched key.
 
 use std::any::TypeId;
+use std::collections::VecDeque;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, unfold};
 use libproc::prelude::*;
+use parking_lot::Mutex;
 use state::{StorageError, Version};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::forms::key::escape;
 use crate::forms::record::Names;
-use crate::forms::stored_state::Readable;
+use crate::forms::stored_state::{Readable, StoredState};
 use crate::host::store::Store;
 use crate::instance::entity::Entity;
 use crate::instance::kind;
 use crate::instance::shell::Shell;
+use crate::node::throttle::Throttle;
 use crate::routing::followers::{Feed, Following, Keys, Latest, Stored, followers};
 use crate::storage::entity_store::EntityStore;
 
@@ -24,15 +28,45 @@ use crate::storage::entity_store::EntityStore;
 const READ: Duration = Duration::from_secs(10);
 /// The first interval. It grows with the age of the follower, because other nodes send no reports until they know it.
 const FIRST_READ: Duration = Duration::from_millis(100);
-/// Maximum number of concurrent reads of a kind. Bounds their memory, and how long commits wait behind them.
+/// Maximum number of concurrent reads of a kind. Bounds how long commits wait behind them.
 const READS_MAX: usize = 64;
+/// Size in bytes up to which a reader keeps its state.
+const SMALL: usize = 8 << 10;
+/// Total size in bytes of the larger states that are kept for a kind. A watcher that is too late causes another read.
+const RECENT_BYTES: usize = 8 << 20;
+
+/// What the readers of a kind share.
+struct Reads {
+    readable: Readable,
+    throttle: Arc<Throttle>,
+    hasher: RandomState,
+    /// The large states that were read last, with their sizes. The newest is first.
+    recent: Mutex<VecDeque<(Arc<StoredState>, usize)>>,
+}
+
+impl Reads {
+    /// Keeps a large state until later ones replace it. Returns a small one, for its reader to keep.
+    fn keep(&self, state: Arc<StoredState>) -> Option<Arc<StoredState>> {
+        let bytes = state.bytes();
+        self.throttle.sizes.record(bytes.max(1));
+        if bytes <= SMALL {
+            return Some(state);
+        }
+        let (mut recent, mut total) = (self.recent.lock(), bytes);
+        recent.retain(|(_, bytes)| {
+            total += bytes;
+            total <= RECENT_BYTES
+        });
+        recent.push_front((state, bytes));
+        None
+    }
+}
 
 /// Receives the keys of entities that have changed, and runs their readers.
 struct Follower {
     kind: &'static str,
     keys: Keys,
-    readable: Arc<Readable>,
-    reads: Arc<Semaphore>,
+    reads: Arc<Reads>,
     /// Start of the first reader. `None`: there was none yet.
     since: Option<Instant>,
 }
@@ -71,10 +105,14 @@ struct Reader {
     latest: watch::Sender<Latest>,
     /// Version of the record before `latest` was read. `None`: unknown.
     version: Option<Version>,
+    /// The hash of `latest`. `None`: nothing was read yet.
+    hash: Option<u64>,
+    /// Owns the state in `latest`. `None`: it is large, or there is none.
+    small: Option<Arc<StoredState>>,
 }
 
 impl Reader {
-    async fn run(&mut self, readable: &Readable, reads: &Semaphore, since: Instant) {
+    async fn run(&mut self, reads: &Reads, since: Instant) {
         let mut has_failed = false;
         loop {
             let longest = if has_failed { READ / 10 } else { READ };
@@ -82,12 +120,12 @@ impl Reader {
             if let Ok(Err(_)) = timeout(pause, self.requested.changed()).await {
                 return;
             }
-            let _permit = reads.acquire().await;
+            let _turn = Box::pin(reads.throttle.enter(|| 1)).await;
             if self.requested.has_changed().is_err() {
                 return;
             }
             // Boxed, so that idle readers stay small.
-            let read = Box::pin(self.read(readable)).await;
+            let read = Box::pin(self.read(reads)).await;
             if let (Err(error), false) = (&read, has_failed) {
                 let (error, name) = (libproc::text::Chain(error), &self.names.record);
                 tracing::warn!(%error, name, "cannot read a watched entity, retrying");
@@ -97,7 +135,7 @@ impl Reader {
     }
 
     /// Publishes the stored state if it has changed. Without a request, checks the version of the record first.
-    async fn read(&mut self, readable: &Readable) -> Result<(), StorageError> {
+    async fn read(&mut self, reads: &Reads) -> Result<(), StorageError> {
         let requested = *self.requested.borrow_and_update();
         let is_requested = requested > *self.served.borrow();
         let version = match is_requested {
@@ -107,12 +145,15 @@ impl Reader {
         let stored = match version {
             Some(_) if version == self.version => return Ok(()),
             None if !is_requested => Ok(None),
-            _ => self.entity_store.read(&self.names, readable).await?,
+            _ => self.entity_store.read(&self.names, &reads.readable).await?,
         };
         let stored = stored.map(|state| Arc::new(state.unwrap_or_default()));
-        if *self.latest.borrow() != stored {
-            self.latest.send_modify(|latest| *latest = stored);
-        }
+        let hash = reads.hasher.hash_one(&stored);
+        self.latest.send_if_modified(|latest| {
+            *latest = stored.as_ref().map(Arc::downgrade).map_err(String::clone);
+            self.hash.replace(hash) != Some(hash)
+        });
+        self.small = stored.ok().and_then(|state| reads.keep(state));
         self.version = version;
         self.served.send_replace(requested);
         Ok(())
@@ -128,18 +169,25 @@ struct Watcher {
 
 impl Watcher {
     /// Waits for a state that was not returned yet. `None`: the node has shut down.
-    async fn next(&mut self) -> Option<Latest> {
-        let latest = self.latest.get_or_insert_with(|| {
-            // The reply of a call can overtake its report, so the first state needs a read that begins after now.
-            self.feed.request_read();
-            let mut latest = self.feed.latest.clone();
-            latest.mark_changed();
-            latest
-        });
-        let requested = *self.feed.requested.borrow();
-        self.feed.served.clone().wait_for(|served| *served >= requested).await.ok()?;
-        latest.changed().await.ok()?;
-        Some(latest.borrow_and_update().clone())
+    async fn next(&mut self) -> Option<Result<Arc<StoredState>, String>> {
+        loop {
+            let latest = self.latest.get_or_insert_with(|| {
+                // The reply of a call can overtake its report, so the first state needs a read that begins after now.
+                self.feed.request_read();
+                let mut latest = self.feed.latest.clone();
+                latest.mark_changed();
+                latest
+            });
+            let requested = *self.feed.requested.borrow();
+            self.feed.served.clone().wait_for(|served| *served >= requested).await.ok()?;
+            latest.changed().await.ok()?;
+            let state =
+                latest.borrow_and_update().as_ref().map(Weak::upgrade).map_err(String::clone);
+            match state.transpose() {
+                Some(state) => return Some(state),
+                None => self.latest = None, // it was freed
+            }
+        }
     }
 }
 
@@ -152,7 +200,10 @@ impl Store {
     /// program cannot read the state, as after a later version has renamed a field, and the log says why.
     pub fn watch<A: Entity>(&self, key: &str) -> BoxStream<'static, A> {
         let key = escape(key);
-        let (feed, record) = (self.feed::<A>(&key), Names::record(A::KIND, &key));
+        let (feed, record) = (
+            self.feed((TypeId::of::<A>(), A::KIND), kind::readable::<A>, &key),
+            Names::record(A::KIND, &key),
+        );
         Box::pin(unfold(Watcher { feed, record, latest: None }, |mut watcher| async move {
             let latest = watcher.next().await?;
             match latest.and_then(|past| Shell::<A>::replay(&past).map_err(|it| it.to_string())) {
@@ -166,23 +217,28 @@ impl Store {
     }
 
     /// Returns the feed of an escaped key. Starts its reader if it has none.
-    fn feed<A: Entity>(&self, key: &str) -> Arc<Feed> {
+    fn feed(
+        &self,
+        (entity, kind): (TypeId, &'static str),
+        readable: fn() -> Readable,
+        key: &str,
+    ) -> Arc<Feed> {
         let entity_store = self.entity_store().clone();
         let follow = || {
-            let (keys, readable) = (Keys::default(), Arc::new(kind::readable::<A>()));
-            let reads = Arc::new(Semaphore::new(READS_MAX));
-            let follower =
-                Follower { kind: A::KIND, keys: keys.clone(), readable, reads, since: None };
+            let (keys, throttle) = (Keys::default(), Arc::new(Throttle::new(READS_MAX)));
+            let (hasher, recent) = Default::default();
+            let reads = Arc::new(Reads { readable: readable(), throttle, hasher, recent });
+            let follower = Follower { kind, keys: keys.clone(), reads, since: None };
             (self.node().spawn_anonymous(follower), keys)
         };
         let (follower, keys) =
-            entity_store.watched.0.lock().entry(TypeId::of::<A>()).or_insert_with(follow).clone();
+            entity_store.watched.0.lock().entry(entity).or_insert_with(follow).clone();
         let mut keys = keys.lock();
         if let Some(feed) = keys.get(key).and_then(Weak::upgrade) {
             return feed;
         }
         let (requests, requested) = watch::channel(0);
-        let (served, latest) = (watch::Sender::new(0), watch::Sender::new(Ok(Arc::default())));
+        let (served, latest) = (watch::Sender::new(0), watch::Sender::new(Ok(Weak::new())));
         let feed = Arc::new(Feed {
             requested: requests,
             served: served.subscribe(),
@@ -190,13 +246,22 @@ impl Store {
         });
         keys.insert(key.to_owned(), Arc::downgrade(&feed));
         drop(keys);
-        let names = Names::new(A::KIND, key);
-        let mut reader = Reader { entity_store, names, requested, served, latest, version: None };
+        let names = Names::new(kind, key);
+        let mut reader = Reader {
+            entity_store,
+            names,
+            requested,
+            served,
+            latest,
+            version: None,
+            hash: None,
+            small: None,
+        };
         if let Some(follower) = self.node().local::<Follower>(&follower) {
             follower.run(move |follower, ctx| {
-                let (readable, reads) = (follower.readable.clone(), follower.reads.clone());
+                let reads = follower.reads.clone();
                 let since = *follower.since.get_or_insert_with(Instant::now);
-                let reading = async move { reader.run(&readable, &reads, since).await };
+                let reading = async move { reader.run(&reads, since).await };
                 ctx.defer_movable(reading, |_, (), _| {});
             });
         }

@@ -33,6 +33,11 @@ pub(crate) const EVENT_BYTES: usize = 100;
 const ANSWER: Duration = Duration::from_secs(30);
 /// Interval at which a feed checks whether the host of its entity is announced as lost.
 const CHECK: Duration = Duration::from_millis(500);
+/// Maximum number of snapshots of one method that are on their way. Exceeds the limit of a feed, so that an entity that
+/// does not answer leaves room for others.
+const SNAPSHOTS_MAX: usize = 256;
+/// Assumed size of the first snapshots of a method, in bytes.
+const FIRST_SNAPSHOT: usize = 128 << 10;
 /// Maximum number of commands in one turn.
 const COMMANDS_MAX: usize = 1024;
 
@@ -67,10 +72,15 @@ pub(crate) struct Batch {
 pub(crate) struct Feeds {
     open: Mutex<HashMap<(&'static str, String), Entrance>>,
     next_subscriber: AtomicU64,
+    /// Throttles for all entities together: for snapshots by kind and message, for checks of positions, and for missed
+    /// events.
+    snapshots: Mutex<SortedMap<[&'static str; 2], Arc<Throttle>>>,
+    pub(crate) positions: Arc<Throttle>,
+    pub(crate) missed: Arc<Throttle>,
 }
 
-/// The commands of a feed, and its throttles for snapshots and for missed events.
-type Entrance = (UnboundedSender<Command>, [Arc<Throttle>; 2]);
+/// The commands of a feed, and the throttle for its snapshots.
+type Entrance = (UnboundedSender<Command>, Arc<Throttle>);
 
 enum Command {
     Join(u64, Sink, Box<Request>),
@@ -94,8 +104,6 @@ struct Sink {
 
 /// Receives the events of a feed, until it is dropped or disconnected.
 pub(crate) struct Subscriber {
-    /// For reading the events that it has missed.
-    pub(crate) missed: Arc<Throttle>,
     number: u64,
     feed: UnboundedSender<Command>,
     batches: UnboundedReceiver<Arc<Batch>>,
@@ -122,6 +130,15 @@ impl Feeds {
         self.open.lock().is_empty()
     }
 
+    fn throttle_of(&self, method: [&'static str; 2]) -> Arc<Throttle> {
+        let new = || {
+            let throttle = Throttle::new(SNAPSHOTS_MAX);
+            throttle.sizes.record(FIRST_SNAPSHOT);
+            Arc::new(throttle)
+        };
+        self.snapshots.lock().entry(method).or_insert_with(new).clone()
+    }
+
     /// Calls the subscription method with this message name and body once. [`AskError::Lost`]: the feed has exited.
     pub(crate) async fn join(
         self: &Arc<Self>,
@@ -129,17 +146,17 @@ impl Feeds {
         key: &str,
         (message, body): (&'static str, Vec<u8>),
         after: Option<Position>,
-    ) -> Result<(Joined, Subscriber, Turn), EntityError> {
+    ) -> Result<(Joined, Subscriber, [Turn; 2]), EntityError> {
         let entity = (router.kind(), key.to_owned());
-        let [snapshots, missed] =
-            self.open.lock().get(&entity).map(|it| it.1.clone()).unwrap_or_default();
-        let entered = timeout(ANSWER, snapshots.enter(|| 1)).await;
-        let (turn, _) = entered.map_err(|_| EntityError::Ask(AskError::Busy))?;
+        let of_entity = self.open.lock().get(&entity).map(|it| it.1.clone()).unwrap_or_default();
+        let of_method = self.throttle_of([router.kind(), message]);
+        let turns = async { [of_entity.enter(|| 1).await.0, of_method.enter(|| 1).await.0] };
+        let turns = timeout(ANSWER, turns).await.map_err(|_| EntityError::Ask(AskError::Busy))?;
         let mut commands = None;
         let open = || {
             let (sender, receiver) = unbounded_channel();
             commands = Some(receiver);
-            (sender, [snapshots.clone(), missed.clone()])
+            (sender, of_entity.clone())
         };
         let feed = self.open.lock().entry(entity).or_insert_with(open).0.clone();
         let ((sender, batches), (joined, answer)) = (unbounded_channel(), oneshot::channel());
@@ -164,12 +181,13 @@ impl Feeds {
                 sinks,
             });
         }
-        let subscriber = Subscriber { number, feed, batches, unread, missed };
+        let subscriber = Subscriber { number, feed, batches, unread };
         let joined = answer.await.unwrap_or(Err(EntityError::Ask(AskError::Lost)))?;
         if let Joined::Accepted { reply, .. } | Joined::Refused(reply) = &joined {
-            snapshots.sizes.record(reply.len());
+            of_entity.sizes.record(reply.len());
+            of_method.sizes.record(reply.len());
         }
-        Ok((joined, subscriber, turn))
+        Ok((joined, subscriber, turns))
     }
 }
 
@@ -241,21 +259,30 @@ impl Feed {
             let Request { message, body, after, joined } = *request;
             let (key, outbox, message) = (self.key.clone(), outbox.clone(), message.to_owned());
             let join = Join { key, outbox, subscriber, message, body: ByteBuf::from(body), after };
-            ctx.defer_movable(
-                ctx.node().ask_within(host, join, ANSWER),
-                move |feed, answer, ctx| {
-                    match (&answer, feed.sinks.get_mut(&subscriber)) {
-                        (Ok(Joined::Accepted { .. }), Some(sink)) => sink.has_joined = true,
-                        (Ok(Joined::Accepted { .. }), None) => {
-                            feed.report_leaving(vec![subscriber], ctx)
-                        }
-                        // The entity may count a subscriber that nobody would remove.
-                        (Err(error), _) if has_unknown_outcome(error) => ctx.stop(),
-                        _ => {}
+            let asked = ctx.node().ask_within(host, join, ANSWER);
+            let answered = async move {
+                match asked.await {
+                    // Passed on here, because a method that panics ends this feed together with its entity.
+                    Err(error) if !has_unknown_outcome(&error) => {
+                        drop(joined.send(Err(EntityError::Ask(error))));
+                        None
                     }
-                    drop(joined.send(answer.map_err(EntityError::Ask)));
-                },
-            );
+                    answer => Some((answer, joined)),
+                }
+            };
+            ctx.defer_movable(answered, move |feed, answered, ctx| {
+                let Some((answer, joined)) = answered else { return };
+                match (&answer, feed.sinks.get_mut(&subscriber)) {
+                    (Ok(Joined::Accepted { .. }), Some(sink)) => sink.has_joined = true,
+                    (Ok(Joined::Accepted { .. }), None) => {
+                        feed.report_leaving(vec![subscriber], ctx)
+                    }
+                    // The entity may count a subscriber that nobody would remove.
+                    (Err(_), _) => ctx.stop(),
+                    _ => {}
+                }
+                drop(joined.send(answer.map_err(EntityError::Ask)));
+            });
         }
     }
 

@@ -32,8 +32,8 @@ pub(crate) fn report(node: &Node, kind: &str, key: &str) {
     }
 }
 
-/// A stored state, or the reason why this program would misread it.
-pub(crate) type Latest = Result<Arc<StoredState>, String>;
+/// A stored state, or the reason why this program would misread it. A large state is freed to make room for others.
+pub(crate) type Latest = Result<Weak<StoredState>, String>;
 
 /// Connects the watchers of an entity to their common reader, which ends when this is dropped.
 pub(crate) struct Feed {

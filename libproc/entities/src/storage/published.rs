@@ -64,16 +64,28 @@ pub(crate) async fn has(
     entity: (&str, &str),
     position: Position,
 ) -> Result<bool, StorageError> {
-    if position.is_start() {
-        let current = match storage.get(&Names::record(entity.0, entity.1)).await? {
-            None => generation(storage, entity).await?,
-            found => record::read(found)?.generation,
-        };
-        return Ok(position == Position::start(current));
-    }
-    let name = event_name(&stream_prefix(entity, position.stream), position.number);
-    let found = storage.get(&name).await?.map(|entry| event_of(&entry, position.stream));
-    Ok(found.transpose()?.is_some_and(|(found, _)| found == position))
+    Ok(find(storage, entity, position).await?.0)
+}
+
+/// Like [`has`]. Also returns the size of the value that it had to read, in bytes.
+pub(crate) async fn find(
+    storage: &dyn Storage,
+    entity: (&str, &str),
+    position: Position,
+) -> Result<(bool, usize), StorageError> {
+    let name = match position.is_start() {
+        true => Names::record(entity.0, entity.1),
+        false => event_name(&stream_prefix(entity, position.stream), position.number),
+    };
+    let entry = storage.get(&name).await?;
+    let bytes = entry.as_ref().map_or(0, |entry| entry.value.len());
+    let stored = match (position.is_start(), entry) {
+        (true, None) => Some(Position::start(generation(storage, entity).await?)),
+        (true, found) => Some(Position::start(record::read(found)?.generation)),
+        (false, None) => None,
+        (false, Some(event)) => Some(event_of(&event, position.stream)?.0),
+    };
+    Ok((stored == Some(position), bytes))
 }
 
 /// Removes the events of the stream with this prefix whose numbers are below `end`.

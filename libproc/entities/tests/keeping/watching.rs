@@ -40,6 +40,26 @@ entity! {
     }
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Text(String);
+
+impl Entity for Text {
+    const KIND: &'static str = "tally"; // whose reads are counted
+    type Protocol = Texts;
+    type Event = String;
+    fn apply(&mut self, text: String) {
+        self.0 = text;
+    }
+}
+
+entity! {
+    protocol Texts for Text with scope {
+        fn Fill(&mut self, bytes: usize) {
+            scope.keep(self, "x".repeat(bytes));
+        }
+    }
+}
+
 /// Counts the reads of one record, and delays the results of all reads.
 struct Slow(MemoryStorage, Arc<AtomicUsize>);
 
@@ -96,5 +116,31 @@ fn new_watcher_gets_neither_a_cached_state_nor_a_read_in_progress() {
             assert_eq!(reader.watch::<Tally>("a").next().await.unwrap().total, total);
         }
         node.shutdown().await;
+    });
+}
+
+#[test]
+fn large_states_are_read_in_turns_and_again_for_a_late_watcher() {
+    run(async |node, store, _gate, memory| {
+        let (texts, reads) = (store.host::<Text>().unwrap(), Arc::<AtomicUsize>::default());
+        let reader = Store::with(&node, Slow(memory, reads.clone()));
+        let mut late = reader.watch::<Text>("a");
+        assert_eq!(late.next().await.unwrap().0, "");
+        let keys = Vec::from_iter(('a'..='z').map(String::from));
+        for key in &keys {
+            texts.ask(key, Fill { bytes: 600_000 }).await.unwrap();
+        }
+        sleep(MINUTE).await;
+
+        let began = tokio::time::Instant::now();
+        let mut others = Vec::from_iter(keys[1..].iter().map(|key| reader.watch::<Text>(key)));
+        let states = join_all(others.iter_mut().map(|it| it.next())).await;
+        assert!(states.into_iter().all(|it| it.unwrap().0.len() == 600_000));
+        assert!(began.elapsed() >= LATENCY * 8, "at most three are read at once");
+
+        reads.store(0, Relaxed);
+        assert_eq!(late.next().await.unwrap().0.len(), 600_000);
+        assert!(reads.load(Relaxed) > 0, "its state was freed");
+        assert!(timeout(MINUTE, late.next()).await.is_err());
     });
 }

@@ -71,7 +71,11 @@ impl hyper::body::Body for Paced {
             ready!(room.as_mut().poll(cx));
             self.room = None;
         }
-        Pin::new(&mut self.body).poll_frame(cx)
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let Some(Err(error)) = &frame {
+            tracing::warn!(%error, "the body of a route's response has failed, so the response is cut off");
+        }
+        Poll::Ready(frame)
     }
 }
 
