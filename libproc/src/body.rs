@@ -68,6 +68,12 @@ pub fn decode_within<T: DeserializeOwned>(bytes: &[u8], depth: u32) -> Result<T,
     }
 }
 
+/// Returns the bytes after the first value. They are empty if that value is invalid.
+pub fn after_value(bytes: &[u8]) -> &[u8] {
+    let mut decoder = Decoder { rest: bytes, depth: 0 };
+    if decoder.skip().is_ok() { decoder.rest } else { &[] }
+}
+
 /// Appends a value with field names, so that fields can be added later. Returns false if its type
 /// cannot be encoded.
 #[inline]

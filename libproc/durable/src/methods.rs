@@ -10,11 +10,13 @@ mod failure_conversions;
 #[cfg(any(feature = "test", feature = "http-client"))]
 pub(crate) mod http_client;
 pub(crate) mod index;
+pub(crate) mod local_task;
 mod log;
 pub(crate) mod memory;
 pub(crate) mod pool;
 pub(crate) mod promise;
 pub(crate) mod reply;
+pub(crate) mod sending;
 pub(crate) mod shared;
 pub(crate) mod step;
 pub(crate) mod store_state;

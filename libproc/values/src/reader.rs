@@ -95,8 +95,8 @@ impl<'de> Reader<'de> {
 
     fn list<V: Visitor<'de>>(&mut self, length: usize, visitor: V) -> Result<V::Value, Error> {
         let mut parts = self.open(length, None)?;
-        let value = visitor.visit_seq(&mut parts)?;
-        parts.close().map(|()| value)
+        let value = visitor.visit_seq(&mut parts);
+        parts.close_with(value)
     }
 
     fn map<V: Visitor<'de>>(
@@ -106,8 +106,8 @@ impl<'de> Reader<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let mut parts = self.open(length, fields)?;
-        let value = visitor.visit_map(&mut parts)?;
-        parts.close().map(|()| value)
+        let value = visitor.visit_map(&mut parts);
+        parts.close_with(value)
     }
 
     fn any<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
@@ -130,8 +130,8 @@ impl<'de> Reader<'de> {
 
     fn some<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
         let parts = self.open(0, None)?;
-        let value = visitor.visit_some(&mut *parts.reader)?;
-        parts.close().map(|()| value)
+        let value = visitor.visit_some(&mut *parts.reader);
+        parts.close_with(value)
     }
 }
 
@@ -297,8 +297,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     ) -> Result<V::Value, Error> {
         let has_content = self.consume(&[0x81]);
         let mut parts = self.open(has_content.into(), None)?;
-        let value = visitor.visit_enum(&mut parts)?;
-        parts.close().map(|()| value)
+        let value = visitor.visit_enum(&mut parts);
+        parts.close_with(value)
     }
 }
 
@@ -311,6 +311,17 @@ struct Parts<'a, 'de> {
 }
 
 impl<'de> Parts<'_, 'de> {
+    /// Avoids closures and `?`, which would add several functions for each decoded type.
+    #[inline]
+    fn close_with<T>(self, value: Result<T, Error>) -> Result<T, Error> {
+        if value.is_ok()
+            && let Err(error) = self.close()
+        {
+            return Err(error);
+        }
+        value
+    }
+
     fn close(self) -> Result<(), Error> {
         self.reader.depth_left += 1;
         match self.left {

@@ -4,7 +4,7 @@ use std::future::IntoFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-use entities::__private::Attempt;
+use entities::__private::{Ask, Asked, Attempt, CallTerms, SendsCalls};
 use entities::{Entity, RequestId};
 use futures_util::future::BoxFuture;
 use libproc::{Accepts, Wire};
@@ -12,8 +12,9 @@ use tokio::time::sleep;
 
 use crate::methods::client::Client;
 use crate::methods::failure::{Failure, Result};
-use crate::methods::memory::calls::{Expected, needed_room, size_of};
+use crate::methods::memory::calls::{Expected, size_of};
 use crate::methods::reply::method_of;
+use crate::methods::sending;
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, Publishes, Subscribe};
 
@@ -90,30 +91,23 @@ impl Target {
                         let entities = client.entities::<A>(&key)?;
                         let mut expected = Expected::new(A::KIND, method, &|| size_of(&message));
                         expected.admit().await?;
-                        let (request, is_read) = match delivery {
-                            Delivery::AtMostOnce => (None, false),
-                            _ if is_read => (None, true),
-                            delivery => (Some(delivery.request()), false),
-                        };
-                        let reply = loop {
-                            let (message, room) = ((message.clone(), None), expected.reply_bytes());
-                            let asked =
-                                entities.ask_from_json(&key, message, request, is_read, None, room);
-                            let abandoned = abandoned(client, method.promised.is_some());
-                            let reply = tokio::select! {
-                                biased; // the same order in each run of a simulation
-                                reply = asked => reply,
-                                failure = abandoned => return Err(failure),
-                            };
-                            let Some(bytes) = needed_room(&reply) else { break reply };
-                            expected.enlarge(bytes).await?;
-                        };
-                        match reply {
-                            Ok(reply) => expected.arrived(&|| size_of(&reply)).map(|()| reply)?,
-                            Err(error) => {
-                                return Err(failure_of(client.store(), error, A::KIND, &key).await);
-                            }
-                        }
+                        let failed = |error| Failure::of_request(error, A::KIND, &key);
+                        let mut ask =
+                            Asked::<A::Protocol, M>::new(message, None).map_err(failed)?;
+                        let (to, is_promise) = ((A::KIND, &*key), method.promised.is_some());
+                        through_node(
+                            client,
+                            entities,
+                            to,
+                            &mut ask,
+                            delivery.terms(is_read),
+                            is_promise,
+                            &mut expected,
+                        )
+                        .await?;
+                        let reply = ask.into_reply().map_err(failed)?;
+                        expected.arrived(&|| size_of(&reply))?;
+                        reply
                     }
                     Via::Attempt(attempt) => {
                         let reply = Box::pin(attempt.call(message)).await;
@@ -165,6 +159,27 @@ impl Target {
     }
 }
 
+/// Sends an admitted call from this node. `ask` keeps its reply.
+async fn through_node(
+    client: &Client,
+    entities: &dyn SendsCalls,
+    (kind, key): (&str, &str),
+    ask: &mut dyn Ask,
+    terms: CallTerms<'_>,
+    is_promise: bool,
+    expected: &mut Expected,
+) -> Result {
+    let outcome = tokio::select! {
+        biased; // the same order in each run of a simulation
+        outcome = sending::send(entities, key, ask, terms, expected) => outcome?,
+        failure = abandoned(client, is_promise) => return Err(failure),
+    };
+    match outcome {
+        Ok(()) => Ok(()),
+        Err(error) => Err(Box::pin(failure_of(client.store(), error, kind, key)).await),
+    }
+}
+
 /// Completes when the host has been stopping for so long that a call gives up its promise. Never for other calls.
 pub(crate) async fn abandoned(client: &Client, is_promise: bool) -> Failure {
     if !is_promise {
@@ -200,11 +215,14 @@ impl Via {
 }
 
 impl Delivery {
-    fn request(self) -> RequestId {
-        match self {
-            Delivery::Keyed(key) => RequestId::named(&key),
-            Delivery::Once | Delivery::AtMostOnce => RequestId::new(),
-        }
+    fn terms(self, is_read: bool) -> CallTerms<'static> {
+        let (request, is_read) = match self {
+            Delivery::AtMostOnce => (None, false),
+            _ if is_read => (None, true),
+            Delivery::Keyed(key) => (Some(RequestId::named(&key)), false),
+            Delivery::Once => (Some(RequestId::new()), false),
+        };
+        CallTerms { request, is_read, on_pending: None }
     }
 }
 

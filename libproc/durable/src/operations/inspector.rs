@@ -26,6 +26,7 @@ use tokio::sync::mpsc;
 
 use crate::methods::error::Result;
 use crate::methods::failure::Failure;
+use crate::methods::local_task::spawn_local;
 use crate::operations::admin::Admin;
 use stored::Stored;
 
@@ -166,7 +167,7 @@ impl Questions {
     {
         while let Some((question, respond)) = self.0.recv().await {
             let outcome = answer_to(question);
-            tokio::task::spawn_local(async move { respond(outcome.await) });
+            spawn_local(async move { respond(outcome.await) });
         }
     }
 }
@@ -190,7 +191,7 @@ fn response(outcome: Outcome) -> http::Response {
 pub fn inspect_store(node: &Node, name: &str, store: Store) -> Result {
     let admin = Admin::of_replicas(name, &store);
     let (questions, stored) = (Questions::listen(node)?, Stored::new(store, admin));
-    tokio::task::spawn_local(questions.serve(move |question| {
+    spawn_local(questions.serve(move |question| {
         let stored = Rc::clone(&stored);
         async move { stored.answer(&question).await }
     }));

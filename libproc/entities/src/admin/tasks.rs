@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use libproc::prelude::*;
 use small_code::{SortedMap, SortedSet};
 use state::{StorageError, Version};
@@ -136,47 +137,59 @@ impl Store {
     }
 
     /// Returns those of these tasks that still exist, in their order.
-    pub async fn tasks(&self, ids: &[String]) -> Result<Vec<StoredTask>, StorageError> {
-        let store = self.entity_store();
-        let starters = try_join_all(ids.iter().map(|id| self.starter_of(id))).await?;
-        let variable_of = |Starter(kind, key, name): &Starter| match name {
-            Some(name) => overflow::variable(&Names::new(kind, key).overflow(), name),
-            None => Names::record(kind, key),
-        };
-        let variables = SortedSet::from_iter(starters.iter().flatten().map(variable_of));
-        let entries = try_join_all(variables.iter().map(|name| store.storage.get(name))).await?;
-        let mut found = SortedMap::new();
-        for entry in entries.into_iter().flatten() {
-            // The check of a version reports damaged variables. They must not block other tasks.
-            let items = match entry.name.starts_with(RECORDS) {
-                true => record::read(Some(entry)).unwrap_or_default().work,
-                false => overflow::read(&entry).into_iter().collect(),
+    pub fn tasks<'a>(
+        &'a self,
+        ids: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<StoredTask>, StorageError>> {
+        Box::pin(async move {
+            let store = self.entity_store();
+            let starters = try_join_all(ids.iter().map(|id| self.starter_of(id))).await?;
+            let variable_of = |Starter(kind, key, name): &Starter| match name {
+                Some(name) => overflow::variable(&Names::new(kind, key).overflow(), name),
+                None => Names::record(kind, key),
             };
-            found.extend(
-                items
-                    .into_iter()
-                    .filter_map(|(name, work)| Some((work.task_id()?.to_owned(), (name, work)))),
-            );
-        }
-        let mut tasks = Vec::new();
-        for (id, starter) in ids.iter().zip(&starters) {
-            let Some(Starter(kind, key, _)) = starter else { continue };
-            let Some((name, task @ StoredWork::Task { attempt, watch, .. })) = found.get(id) else {
-                continue;
-            };
-            let Some(action) = &task.action() else { continue };
-            let (attempts, hostname) = attempt.clone().unzip();
-            tasks.push(StoredTask {
-                id: id.clone(),
-                entity: format!("{kind}/{}", unescape(key)),
-                name: name::given(name).map(str::to_owned),
-                body: store.whole_action(&Names::new(kind, key), action).await?.0.body.into_vec(),
-                hostname,
-                attempts: attempts.unwrap_or(0),
-                is_watched: watch.is_some(),
-            });
-        }
-        Ok(tasks)
+            let variables = SortedSet::from_iter(starters.iter().flatten().map(variable_of));
+            let entries =
+                try_join_all(variables.iter().map(|name| store.storage.get(name))).await?;
+            let mut found = SortedMap::new();
+            for entry in entries.into_iter().flatten() {
+                // The check of a version reports damaged variables. They must not block other tasks.
+                let items = match entry.name.starts_with(RECORDS) {
+                    true => record::read(Some(entry)).unwrap_or_default().work,
+                    false => overflow::read(&entry).into_iter().collect(),
+                };
+                found.extend(
+                    items.into_iter().filter_map(|(name, work)| {
+                        Some((work.task_id()?.to_owned(), (name, work)))
+                    }),
+                );
+            }
+            let mut tasks = Vec::new();
+            for (id, starter) in ids.iter().zip(&starters) {
+                let Some(Starter(kind, key, _)) = starter else { continue };
+                let Some((name, task @ StoredWork::Task { attempt, watch, .. })) = found.get(id)
+                else {
+                    continue;
+                };
+                let Some(action) = &task.action() else { continue };
+                let (attempts, hostname) = attempt.clone().unzip();
+                tasks.push(StoredTask {
+                    id: id.clone(),
+                    entity: format!("{kind}/{}", unescape(key)),
+                    name: name::given(name).map(str::to_owned),
+                    body: store
+                        .whole_action(&Names::new(kind, key), action)
+                        .await?
+                        .0
+                        .body
+                        .into_vec(),
+                    hostname,
+                    attempts: attempts.unwrap_or(0),
+                    is_watched: watch.is_some(),
+                });
+            }
+            Ok(tasks)
+        })
     }
 
     /// Tells the entity of a task that an attempt has begun, or that the task has ended with this encoded reply.

@@ -42,7 +42,8 @@ const AGAIN: Duration = Duration::from_millis(50);
 const LOST_HOSTS_MAX: usize = 2;
 
 /// A message of any type, with a place for its reply.
-pub(crate) trait Ask: Send {
+#[doc(hidden)]
+pub trait Ask: Send {
     fn name(&self) -> &'static str;
     /// Sends a copy of the message at once. The future keeps the reply.
     fn attempt(
@@ -55,7 +56,8 @@ pub(crate) trait Ask: Send {
 }
 
 /// A message of the protocol `P`.
-pub(crate) struct Asked<P, M: Wire> {
+#[doc(hidden)]
+pub struct Asked<P, M: Wire> {
     message: M,
     /// The JSON from which the message was decoded. `None`: it was created in Rust.
     json: Option<Bytes>,
@@ -68,7 +70,7 @@ pub(crate) struct Asked<P, M: Wire> {
 
 impl<P, M: Wire> Asked<P, M> {
     /// Fails if another node would not get the same message, also if the entity runs on this one.
-    pub(crate) fn new(message: M, json: Option<Bytes>) -> Result<Self, EntityError> {
+    pub fn new(message: M, json: Option<Bytes>) -> Result<Self, EntityError> {
         let body = if json.is_none() { verified(&message)? } else { None };
         Ok(Asked { message, json, body, reply: None, of: PhantomData })
     }
@@ -90,7 +92,7 @@ impl<P, M: Wire> Asked<P, M> {
         Some(body)
     }
 
-    pub(crate) fn into_reply(self) -> Result<M::Result, EntityError> {
+    pub fn into_reply(self) -> Result<M::Result, EntityError> {
         self.reply.ok_or(EntityError::Ask(AskError::Lost))
     }
 }

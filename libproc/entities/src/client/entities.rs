@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use delivery::RequestId;
+use futures_util::future::BoxFuture;
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::client::asking::{Asked, Sending, is_panic, is_unhandled, verified};
+use crate::client::asking::{Ask, Asked, Sending, is_panic, is_unhandled, verified};
 use crate::forms::key::{escape, unescape};
 use crate::instance::entity::Entity;
 use crate::routing::error::EntityError;
@@ -175,37 +176,6 @@ impl<A: Entity> Entities<A> {
         self.send(key, message, Sending::once::<A>(request, M::NAME)).await
     }
 
-    /// Sends a message with the `json` from which it was decoded, so that the entity gets the same one on any node.
-    /// It is repeated if it only reads, or has an id. `on_pending` is notified while its promise is open.
-    /// With `reply_bytes`, it fails with `NeedsRoom` if the entity expects a larger reply.
-    #[doc(hidden)]
-    pub async fn ask_from_json<M: Wire + Clone>(
-        &self,
-        key: &str,
-        (message, json): (M, Option<bytes::Bytes>),
-        request: Option<RequestId>,
-        is_read: bool,
-        on_pending: Option<&Notify>,
-        reply_bytes: Option<usize>,
-    ) -> Result<M::Result, EntityError>
-    where
-        A::Protocol: Accepts<M>,
-    {
-        let sending = match request.filter(|_| !is_read).map(|request| of_message(request, M::NAME))
-        {
-            None if !is_read => Sending::within(WITHIN),
-            None => Sending::repeated(None, A::METHODS.is_some()),
-            Some(request) => Sending::once::<A>(request, M::NAME),
-        };
-        let mut asked = Asked::<A::Protocol, M>::new(message, json)?;
-        sending
-            .notifying(on_pending)
-            .expecting(reply_bytes)
-            .send(&self.router, key, &mut asked)
-            .await?;
-        asked.into_reply()
-    }
-
     /// Sends a message without waiting for a reply. Starts the entity if it is not running. Returns
     /// when the entity has handled the message, which it does at most once.
     ///
@@ -280,5 +250,45 @@ fn of_message(request: RequestId, message: &str) -> RequestId {
     match request.is_named() {
         true => RequestId::named(&format!("{message}/{}", request.to_bits())),
         false => request,
+    }
+}
+
+/// How the crate `durable` sends a call. It is repeated if it only reads, or has an id.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct CallTerms<'a> {
+    pub request: Option<RequestId>,
+    pub is_read: bool,
+    /// Notified while the promise of the call is open.
+    pub on_pending: Option<&'a Notify>,
+}
+
+/// [`Entities`] of any kind.
+#[doc(hidden)]
+pub trait SendsCalls: Sync {
+    /// With `reply_bytes`, the call fails with `NeedsRoom` if the entity expects a larger reply.
+    fn send_call<'a>(
+        &'a self,
+        key: &'a str,
+        ask: &'a mut dyn Ask,
+        terms: CallTerms<'a>,
+        reply_bytes: Option<usize>,
+    ) -> BoxFuture<'a, Result<(), EntityError>>;
+}
+
+impl<A: Entity> SendsCalls for Entities<A> {
+    fn send_call<'a>(
+        &'a self,
+        key: &'a str,
+        ask: &'a mut dyn Ask,
+        terms: CallTerms<'a>,
+        reply_bytes: Option<usize>,
+    ) -> BoxFuture<'a, Result<(), EntityError>> {
+        let sending = match terms.request {
+            _ if terms.is_read => Sending::repeated(None, A::METHODS.is_some()),
+            None => Sending::within(WITHIN),
+            Some(request) => Sending::once::<A>(of_message(request, ask.name()), ask.name()),
+        };
+        sending.notifying(terms.on_pending).expecting(reply_bytes).send(&self.router, key, ask)
     }
 }

@@ -304,7 +304,6 @@ pub(crate) fn shortened(error: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -324,7 +323,7 @@ mod tests {
         assert!(unfinished("cart", "a") < after_key("cart", "a"));
 
         let all = [other, unfinished("cart", "a"), unfinished("cart", "mail")];
-        let keys = BTreeMap::from([("a", true), ("mail", false)]);
+        let keys = SortedMap::from([("a", true), ("mail", false)]);
         assert_eq!(keys_with_work(&all), keys);
     }
 }

@@ -337,7 +337,7 @@ impl Router {
                 if misses > 1 {
                     Box::pin(sleep(AGAIN)).await; // within the turn, so that messages keep their order
                 }
-                Box::pin(self.find_for(reason, key, until)).await?
+                self.find_for(reason, key, until).await?
             }
         };
         let _turn = Some(turn);
@@ -349,67 +349,70 @@ impl Router {
         self.find_for(Reason::Other, key, until).await
     }
 
-    async fn find_for(
-        &self,
+    fn find_for<'a>(
+        &'a self,
         reason: Reason,
-        key: &str,
+        key: &'a str,
         until: Instant,
-    ) -> Result<Upid, EntityError> {
-        let invalid =
-            |_| EntityError::InvalidKey(unescape(key).chars().take(libproc::ID_MAX).collect());
-        let id = entity_id(self.kind, key);
-        Upid::new(&id, self.node.address()).map_err(invalid)?;
-        let mut error = EntityError::NoHost(self.kind);
-        let (mut said, mut first_look) = (None, 0);
-        let (mut refused, began) = (Vec::new(), Instant::now());
-        for look in 0_u32.. {
-            let hosts = self.node.group::<Hosting>(&self.group);
-            let hosts = hosts.iter().map(|host| host.upid().address());
-            let mut order = rendezvous::order(key, hosts);
-            if order.first().is_some_and(|home| lost::is_lost(&self.node, *home)) {
-                order.sort_by_cached_key(|host| lost::is_lost(&self.node, *host));
-            }
-            if order.is_empty() && self.is_closing() {
-                order.push(self.node.address()); // the local host has left the group
-            }
-            // Ask the host that another host has named, otherwise each host in turn.
-            let next = order.get((look - first_look) as usize % order.len().max(1)).copied();
-            if let Some(host) = said.take().or(next) {
-                let answer = self.ask(host, (reason, key), &refused, until).await;
-                if answer.is_err() && lost::is_lost(&self.node, host) {
-                    first_look = look + 1; // continues with the host to which the entity now belongs
+    ) -> BoxFuture<'a, Result<Upid, EntityError>> {
+        Box::pin(async move {
+            let invalid =
+                |_| EntityError::InvalidKey(unescape(key).chars().take(libproc::ID_MAX).collect());
+            let id = entity_id(self.kind, key);
+            Upid::new(&id, self.node.address()).map_err(invalid)?;
+            let mut error = EntityError::NoHost(self.kind);
+            let (mut said, mut first_look) = (None, 0);
+            let (mut refused, began) = (Vec::new(), Instant::now());
+            for look in 0_u32.. {
+                let hosts = self.node.group::<Hosting>(&self.group);
+                let hosts = hosts.iter().map(|host| host.upid().address());
+                let mut order = rendezvous::order(key, hosts);
+                if order.first().is_some_and(|home| lost::is_lost(&self.node, *home)) {
+                    order.sort_by_cached_key(|host| lost::is_lost(&self.node, *host));
                 }
-                match answer {
-                    Ok(Ok(address)) if address == host => {
-                        let found = Upid::new(&id, address).map_err(invalid)?;
-                        self.remember(key, found.clone());
-                        return Ok(found);
+                if order.is_empty() && self.is_closing() {
+                    order.push(self.node.address()); // the local host has left the group
+                }
+                // Ask the host that another host has named, otherwise each host in turn.
+                let next = order.get((look - first_look) as usize % order.len().max(1)).copied();
+                if let Some(host) = said.take().or(next) {
+                    let answer = self.ask(host, (reason, key), &refused, until).await;
+                    if answer.is_err() && lost::is_lost(&self.node, host) {
+                        first_look = look + 1; // continues with the host to which the entity now belongs
                     }
-                    Ok(Ok(elsewhere)) => said = Some(elsewhere),
-                    Ok(Err(NotStarted::StoreFull)) => {
-                        return Err(EntityError::Ask(AskError::StoreFull));
-                    }
-                    Ok(Err(not_started)) => {
-                        if not_started.is_refusal() && !refused.contains(&host) {
-                            refused.push(host);
+                    match answer {
+                        Ok(Ok(address)) if address == host => {
+                            let found = Upid::new(&id, address).map_err(invalid)?;
+                            self.remember(key, found.clone());
+                            return Ok(found);
                         }
-                        error = EntityError::NotStarted(not_started);
+                        Ok(Ok(elsewhere)) => said = Some(elsewhere),
+                        Ok(Err(NotStarted::StoreFull)) => {
+                            return Err(EntityError::Ask(AskError::StoreFull));
+                        }
+                        Ok(Err(not_started)) => {
+                            if not_started.is_refusal() && !refused.contains(&host) {
+                                refused.push(host);
+                            }
+                            error = EntityError::NotStarted(not_started);
+                        }
+                        // Does not hide why an earlier attempt has failed.
+                        Err(AskError::Timeout) if matches!(error, EntityError::NotStarted(_)) => {}
+                        Err(ask) => error = EntityError::NotStarted(NotStarted::Ask(ask)),
                     }
-                    // Does not hide why an earlier attempt has failed.
-                    Err(AskError::Timeout) if matches!(error, EntityError::NotStarted(_)) => {}
-                    Err(ask) => error = EntityError::NotStarted(NotStarted::Ask(ask)),
                 }
+                let is_unreadable =
+                    matches!(error, EntityError::NotStarted(NotStarted::Unreadable(_)))
+                        && order.iter().all(|host| refused.contains(host))
+                        && began.elapsed() >= UNREADABLE;
+                let pause = (AGAIN * look).min(AGAIN_MAX);
+                if is_unreadable || Instant::now() + pause >= until {
+                    break;
+                }
+                sleep(pause).await;
             }
-            let is_unreadable = matches!(error, EntityError::NotStarted(NotStarted::Unreadable(_)))
-                && order.iter().all(|host| refused.contains(host))
-                && began.elapsed() >= UNREADABLE;
-            let pause = (AGAIN * look).min(AGAIN_MAX);
-            if is_unreadable || Instant::now() + pause >= until {
-                break;
-            }
-            sleep(pause).await;
-        }
-        Err(error)
+            Err(error)
+        })
     }
 
     /// Returns keys of stored entities from any host.

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use libproc::Node;
 use serde::{Deserialize, Serialize};
 use small_code::SortedMap;
@@ -256,24 +257,27 @@ pub(crate) async fn is_over(entity_store: &EntityStore, lease: &str) -> Result<b
 
 /// Reads a lease. Challenges a quiet one first, unless its owner answers a ping from `node`: the owner must then write
 /// it to keep it. So a quiet result shows that the owner runs, and so does any later version of another result.
-pub(crate) async fn probe(
-    storage: &dyn Storage,
-    node: Option<&Node>,
-    lease: &str,
-) -> Result<Option<Entry>, StorageError> {
-    let Some(entry) = storage.get(lease).await? else { return Ok(None) };
-    let Some(content) = LeaseContent::of(&entry).ok().filter(LeaseContent::is_quiet) else {
-        return Ok(Some(entry));
-    };
-    if let Some(node) = node
-        && pings::is_renewing(node, lease, content.address).await
-    {
-        return Ok(Some(entry));
-    }
-    let (length_ms, challenged) = (Some(content.length().as_millis() as u64), Some(entry.version));
-    let content = LeaseContent { length_ms, quiet_ms: None, challenged, ..content };
-    storage.commit(vec![set(lease, Version::fresh(), encode(&content), challenged)]).await?;
-    storage.get(lease).await
+pub(crate) fn probe<'a>(
+    storage: &'a dyn Storage,
+    node: Option<&'a Node>,
+    lease: &'a str,
+) -> BoxFuture<'a, Result<Option<Entry>, StorageError>> {
+    Box::pin(async move {
+        let Some(entry) = storage.get(lease).await? else { return Ok(None) };
+        let Some(content) = LeaseContent::of(&entry).ok().filter(LeaseContent::is_quiet) else {
+            return Ok(Some(entry));
+        };
+        if let Some(node) = node
+            && pings::is_renewing(node, lease, content.address).await
+        {
+            return Ok(Some(entry));
+        }
+        let (length_ms, challenged) =
+            (Some(content.length().as_millis() as u64), Some(entry.version));
+        let content = LeaseContent { length_ms, quiet_ms: None, challenged, ..content };
+        storage.commit(vec![set(lease, Version::fresh(), encode(&content), challenged)]).await?;
+        storage.get(lease).await
+    })
 }
 
 /// Reads a lease. `None`: it [is over](is_over).

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use libproc::__private::after_value;
 use libproc::{Node, Upid};
 use small_code::{SortedMap, SortedSet};
 use state::{Entry, StorageError, Version};
@@ -204,10 +205,11 @@ async fn read(entity_store: &EntityStore) -> Result<(List, Revision), StorageErr
     let Some(entry) = entity_store.storage.get(LIST).await? else {
         return Ok((List::new(), Revision::default()));
     };
-    let mut value = &entry.value[..];
-    let list =
-        rmp_serde::from_read(&mut value).map_err(|_| StorageError::Damaged(LIST.to_owned()))?;
-    Ok((list, Revision { version: Some(entry.version), stamp: decode(value).ok() }))
+    let list = decode(&entry.value).map_err(|_| StorageError::Damaged(LIST.to_owned()))?;
+    Ok((
+        list,
+        Revision { version: Some(entry.version), stamp: decode(after_value(&entry.value)).ok() },
+    ))
 }
 
 /// Returns false if the list has changed since it was read.

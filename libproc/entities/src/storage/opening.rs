@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{try_join, try_join_all, try_join5};
+use libproc::__private::after_value;
 use serde_bytes::ByteBuf;
 use state::{Change, Storage, StorageError, Version};
 
@@ -490,11 +491,10 @@ impl EntityStore {
         let removed = match self.storage.get(&name).await? {
             None => Removed { epoch: 0, batches_until_ms: 0, version: None },
             Some(entry) => {
-                let (mut value, damaged) =
-                    (&entry.value[..], |_| StorageError::Damaged(name.clone()));
+                let (value, damaged) = (&entry.value[..], |_| StorageError::Damaged(name.clone()));
                 Removed {
-                    epoch: rmp_serde::from_read(&mut value).map_err(damaged)?,
-                    batches_until_ms: decode(value).unwrap_or(0),
+                    epoch: decode(value).map_err(damaged)?,
+                    batches_until_ms: decode(after_value(value)).unwrap_or(0),
                     version: Some(entry.version),
                 }
             }

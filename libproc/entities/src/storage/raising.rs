@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use state::{Change, Entry, StorageError, Version};
 use tokio::time::sleep;
 
@@ -80,48 +81,53 @@ impl EntityStore {
     /// that prevent this.
     ///
     /// A level rises at least to 3, because the leases of 0.1.5 and 0.1.6 cannot be told apart.
-    pub(crate) async fn advance_level(&self, needed: Level) -> Result<Vec<Entry>, AdminError> {
-        loop {
-            // A restore or a failover may have undone a rise that this node has already acted on.
-            let known = self.level();
-            let found = self.find_level().await?;
-            let current = found.level.unwrap_or(self.level_of_new_store()).max(known);
-            let (mut level, mut earlier, mut changes) = (current, Vec::new(), Vec::new());
-            if current < needed {
-                let target = needed.max(Level::Three);
-                let expected = self.version_of(LIST).await?;
-                earlier = self.live_leases().await?;
-                earlier.retain(|lease| lease::is_below(&lease.name, target.number()));
-                if earlier.is_empty() {
-                    level = target;
-                    changes.push(Change::Check { name: LIST.to_owned(), expected });
+    pub(crate) fn advance_level(
+        &self,
+        needed: Level,
+    ) -> BoxFuture<'_, Result<Vec<Entry>, AdminError>> {
+        Box::pin(async move {
+            loop {
+                // A restore or a failover may have undone a rise that this node has already acted on.
+                let known = self.level();
+                let found = self.find_level().await?;
+                let current = found.level.unwrap_or(self.level_of_new_store()).max(known);
+                let (mut level, mut earlier, mut changes) = (current, Vec::new(), Vec::new());
+                if current < needed {
+                    let target = needed.max(Level::Three);
+                    let expected = self.version_of(LIST).await?;
+                    earlier = self.live_leases().await?;
+                    earlier.retain(|lease| lease::is_below(&lease.name, target.number()));
+                    if earlier.is_empty() {
+                        level = target;
+                        changes.push(Change::Check { name: LIST.to_owned(), expected });
+                    }
+                }
+                let is_recorded = found.version.is_some() && found.level == Some(level);
+                let recorded = match is_recorded {
+                    true => Ok(true),
+                    false => self.record_level(level, &found, changes).await,
+                };
+                match recorded {
+                    Ok(true) => {
+                        if known < Level::Three && level >= Level::Three {
+                            self.storage.raise_format().await?;
+                        }
+                        if known < Level::Four && level >= Level::Four {
+                            self.storage.add_log().await?;
+                        }
+                        self.level.raise(level);
+                        return Ok(earlier);
+                    }
+                    Ok(false) => {}
+                    // Hosts need a lease to shrink a full store, and to notice a blank one.
+                    Err(error @ (AdminError::Blank | AdminError::Storage(StorageError::Full))) => {
+                        self.level.raise(found.level.unwrap_or(Level::One));
+                        return Err(error);
+                    }
+                    Err(error) => return Err(error),
                 }
             }
-            let is_recorded = found.version.is_some() && found.level == Some(level);
-            let recorded = match is_recorded {
-                true => Ok(true),
-                false => self.record_level(level, &found, changes).await,
-            };
-            match recorded {
-                Ok(true) => {
-                    if known < Level::Three && level >= Level::Three {
-                        self.storage.raise_format().await?;
-                    }
-                    if known < Level::Four && level >= Level::Four {
-                        self.storage.add_log().await?;
-                    }
-                    self.level.raise(level);
-                    return Ok(earlier);
-                }
-                Ok(false) => {}
-                // Hosts need a lease to shrink a full store, and to notice a blank one.
-                Err(error @ (AdminError::Blank | AdminError::Storage(StorageError::Full))) => {
-                    self.level.raise(found.level.unwrap_or(Level::One));
-                    return Err(error);
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        })
     }
 
     /// Stores a level and its marker together with `changes`. Returns false if the store has changed meanwhile.
@@ -166,7 +172,7 @@ impl EntityStore {
 
     /// Learns and records the level, and raises it if the hosted kinds need that and no earlier host runs.
     pub(crate) async fn settle_level(&self) -> Result<(), AdminError> {
-        Box::pin(self.advance_level(self.needed_level.get())).await.map(drop)
+        self.advance_level(self.needed_level.get()).await.map(drop)
     }
 
     /// Like [`settle_level`](EntityStore::settle_level). Returns false if this build cannot serve the store.

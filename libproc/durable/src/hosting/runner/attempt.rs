@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use entities::__private::STOP_GRACE;
+use futures_util::future::BoxFuture;
 use futures_util::future::{join, join_all, pending};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
@@ -217,13 +218,15 @@ impl Member<'_> {
         }
     }
 
-    async fn passes_check(&self, directory: Option<&Path>) -> bool {
-        match directory {
-            Some(directory) => {
-                Box::pin(health::passes(&self.task, &self.place.ports, directory)).await
+    fn passes_check<'a>(&'a self, directory: Option<&'a Path>) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            match directory {
+                Some(directory) => {
+                    Box::pin(health::passes(&self.task, &self.place.ports, directory)).await
+                }
+                None => !self.attempt.site.unhealthy.lock().contains(&self.attempt.added.path()),
             }
-            None => !self.attempt.site.unhealthy.lock().contains(&self.attempt.added.path()),
-        }
+        })
     }
 
     /// Never returns.

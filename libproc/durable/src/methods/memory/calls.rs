@@ -10,8 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use entities::__private::{Method, ReplySizes};
-use entities::EntityError;
-use libproc::AskError;
 use small_code::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -69,14 +67,6 @@ pub(crate) fn release_reply() {
 /// Returns the approximate size of a value in bytes, or 0 if its type owns no memory.
 pub(crate) fn size_of<T: serde::Serialize>(value: &T) -> usize {
     if std::mem::needs_drop::<T>() { values::size_of(value) } else { 0 }
-}
-
-/// Returns the size of the reply for which a returned call must reserve memory. `None`: the call has ended.
-pub(crate) fn needed_room<T>(outcome: &std::result::Result<T, EntityError>) -> Option<u32> {
-    match outcome {
-        Err(EntityError::Ask(AskError::NeedsRoom(bytes))) => Some(*bytes),
-        _ => None,
-    }
 }
 
 /// A call, from before it is sent until its reply has arrived.

@@ -14,6 +14,7 @@ use small_code::SortedMap;
 use tokio::time::sleep;
 
 use super::{AdminError, Answer, Answers, Reply, Request};
+use crate::methods::local_task::spawn_local;
 
 /// Maximum size of a part in bytes.
 const PART: usize = 1 << 20;
@@ -72,7 +73,7 @@ impl Backups {
         let saving = Box::pin(async move { store.save(&name, output).await });
         self.0.borrow_mut().insert(id, Backup { saving: Some(saving), buffer, is_idle: false });
         let all = Rc::downgrade(&self.0);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             loop {
                 sleep(ABANDONED).await;
                 let Some(all) = all.upgrade() else { return };

@@ -16,10 +16,11 @@ use futures_util::future::LocalBoxFuture;
 use libproc::Node;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::{Admin, AdminError, Answer, Answers, Backing, Request, ask, wire};
+use crate::methods::local_task::spawn_local;
 
 /// Pause after a connection could not be accepted, for example without a free file descriptor.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use axum_core::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use entities::__private::Method;
+use entities::__private::{Ask, Asked, CallTerms, Method, SendsCalls};
 use entities::{CheckError, Entities, Entity, EntityError, Position, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -22,10 +22,10 @@ use super::query;
 use crate::methods::client::Client;
 use crate::methods::encoded::{self, Format};
 use crate::methods::failure::Failure;
-use crate::methods::memory::calls::{Expected, needed_room};
-use crate::methods::reply;
+use crate::methods::memory::calls::Expected;
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, sse};
+use crate::methods::{reply, sending};
 use crate::operations::inspector::Outcome;
 
 type Answer = LocalBoxFuture<'static, Outcome>;
@@ -139,46 +139,94 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
                 Box::pin(subscribe::<A, M>(client.clone(), key, query, after))
             }))
         } else {
-            Way::Call(Box::new(move |key, request, (format, body), on_pending| {
-                let (entities, client) = (entities.clone(), client.clone());
-                Box::pin(async move {
-                    let mut expected = Expected::new(A::KIND, method, &|| body.len());
-                    expected.admit().await?;
-                    let (message, json) = match format {
-                        Format::Json => {
-                            let (message, json) = parse_body::<M>(method.name, body)?;
-                            (message, Some(json))
-                        }
-                        Format::Encoded => (decode::<M>(method.name, &body)?, None),
-                    };
-                    // Only a request with an id can wait for a promise.
-                    let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
-                    let (is_read, on_pending) = (method.is_read, on_pending.as_deref());
-                    let reply = loop {
-                        let (message, room) =
-                            ((message.clone(), json.clone()), expected.reply_bytes());
-                        let reply = entities
-                            .ask_from_json(&key, message, request, is_read, on_pending, room)
-                            .await;
-                        let Some(bytes) = needed_room(&reply) else { break reply };
-                        expected.enlarge(bytes).await?;
-                    };
-                    let reply = match reply {
-                        Ok(reply) if format == Format::Encoded => encoded::reply::<M>(&reply),
-                        Ok(reply) => reply::to_json(method, &reply),
-                        Err(EntityError::Ask(AskError::JsonReply(json)))
-                            if format == Format::Json =>
-                        {
-                            reply::of_json(method, *json)
-                        }
-                        Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
-                        Err(error) => Err(failure_of(client.store(), error, A::KIND, &key).await),
-                    }?;
-                    expected.arrived(&|| reply.len()).map(|()| reply)
-                })
-            }))
+            let (kind, entities, prepare) =
+                (A::KIND, Box::new(entities), prepare::<A::Protocol, M>);
+            Way::Call(Receiver { kind, method, entities, client, prepare }.into_sender())
         };
         self.messages.push(Public { method, way, arguments: arguments::of::<M> });
+    }
+}
+
+/// A decoded call of any method.
+trait Prepared: Ask {
+    /// Returns the reply that it has received, as the body of a response.
+    fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError>;
+}
+
+impl<P: Accepts<M>, M: Wire + Clone> Prepared for Asked<P, M> {
+    fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError> {
+        let reply = self.into_reply()?;
+        Ok(match format {
+            Format::Encoded => encoded::reply::<M>(&reply),
+            Format::Json => reply::to_json(method, &reply),
+        })
+    }
+}
+
+/// Decodes the body of a call to the entity with a key.
+type Prepare = fn(&Receiver, &str, Format, Bytes) -> Result<Box<dyn Prepared>, Failure>;
+
+fn prepare<P: Accepts<M>, M: Wire + Clone>(
+    to: &Receiver,
+    key: &str,
+    format: Format,
+    body: Bytes,
+) -> Result<Box<dyn Prepared>, Failure> {
+    let (message, json) = match format {
+        Format::Json => {
+            let (message, json) = parse_body::<M>(to.method.name, body)?;
+            (message, Some(json))
+        }
+        Format::Encoded => (decode::<M>(to.method.name, &body)?, None),
+    };
+    match Asked::<P, M>::new(message, json) {
+        Ok(ask) => Ok(Box::new(ask)),
+        Err(error) => Err(Failure::of_request(error, to.kind, key)),
+    }
+}
+
+/// A method that receives calls. Only `prepare` is compiled for each method.
+struct Receiver {
+    kind: &'static str,
+    method: Method,
+    entities: Box<dyn SendsCalls>,
+    client: Client,
+    prepare: Prepare,
+}
+
+impl Receiver {
+    fn into_sender(self) -> Sender {
+        let receiver = Rc::new(self);
+        Box::new(move |key, request, body, on_pending| {
+            Box::pin(receiver.clone().call(key, request, body, on_pending))
+        })
+    }
+
+    async fn call(
+        self: Rc<Self>,
+        key: String,
+        request: Option<RequestId>,
+        (format, body): (Format, Bytes),
+        on_pending: Option<Rc<Notify>>,
+    ) -> Outcome {
+        let Receiver { kind, method, .. } = *self;
+        let mut expected = Expected::new(kind, method, &|| body.len());
+        expected.admit().await?;
+        let mut ask = (self.prepare)(&self, &key, format, body)?;
+        // Only a request with an id can wait for a promise.
+        let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
+        let terms =
+            CallTerms { request, is_read: method.is_read, on_pending: on_pending.as_deref() };
+        let sent = sending::send(&*self.entities, &key, &mut *ask, terms, &mut expected).await?;
+        let reply = match sent.and_then(|()| ask.into_body(method, format)) {
+            Ok(reply) => reply,
+            Err(EntityError::Ask(AskError::JsonReply(json))) if format == Format::Json => {
+                reply::of_json(method, *json)
+            }
+            Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
+            Err(error) => Err(Box::pin(failure_of(self.client.store(), error, kind, &key)).await),
+        }?;
+        expected.arrived(&|| reply.len()).map(|()| reply)
     }
 }
 
@@ -255,30 +303,44 @@ fn parse_body<M: Wire>(name: &str, body: Bytes) -> Result<(M, Bytes), Failure> {
 /// Decodes a message. Unlike nodes, which may be of other versions, clients must not send unknown fields: a misspelled
 /// one would silently get its default.
 fn parse<M: Wire>(name: &str, body: &[u8]) -> Result<M, Failure> {
-    let invalid =
-        |why: &dyn std::fmt::Display| Failure::bad_request(format!("invalid {name}: {why}"));
-
     let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
     let mut track = serde_path_to_error::Track::new();
-    let message = serde_ignored::deserialize(
+    // With `dyn`, all methods share the code that decodes a type of argument.
+    let ignored: &mut dyn FnMut(serde_ignored::Path<'_>) =
+        &mut |path| note_unknown(&mut unknown, &path);
+    let error = match serde_ignored::deserialize(
         serde_path_to_error::Deserializer::new(&mut json, &mut track),
-        |path| {
-            unknown.get_or_insert_with(|| path.to_string().replace(".?", ""));
+        ignored,
+    ) {
+        Ok(message) => match json.end() {
+            Ok(()) if unknown.is_none() => return Ok(message),
+            end => end.err(),
         },
-    );
-    match (message.and_then(|message| json.end().map(|()| message)), unknown) {
-        (Ok(message), None) => Ok(message),
-        (Ok(_), Some(field)) => Err(invalid(&format_args!("unknown field `{field}`"))),
-        (Err(error), Some(field)) => {
-            Err(invalid(&format_args!("unknown field `{field}`, and {error}")))
+        Err(error) => Some(error),
+    };
+    Err(invalid_json(name, unknown, error, &track.path()))
+}
+
+fn note_unknown(first: &mut Option<String>, path: &serde_ignored::Path<'_>) {
+    first.get_or_insert_with(|| path.to_string().replace(".?", ""));
+}
+
+/// Returns the failure for a body with an `unknown` field, an `error` at `path`, or both.
+fn invalid_json(
+    name: &str,
+    unknown: Option<String>,
+    error: Option<serde_json::Error>,
+    path: &serde_path_to_error::Path,
+) -> Failure {
+    let why = match (unknown, error) {
+        (field, None) => format!("unknown field `{}`", field.unwrap_or_default()),
+        (Some(field), Some(error)) => format!("unknown field `{field}`, and {error}"),
+        (None, Some(error)) if error.is_data() && path.iter().len() > 0 => {
+            format!("{error}, in `{path}`")
         }
-        (Err(error), None) => Err(match track.path() {
-            path if error.is_data() && path.iter().len() > 0 => {
-                invalid(&format_args!("{error}, in `{path}`"))
-            }
-            _ => invalid(&error),
-        }),
-    }
+        (None, Some(error)) => error.to_string(),
+    };
+    Failure::bad_request(format!("invalid {name}: {why}"))
 }
 
 async fn state<A: Entity>(store: Store, key: String) -> Outcome {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use libproc::metrics::Families;
 use program_health::{Facts, Health, HostFacts, Report, StoreReport, StoreState, judge};
 use serde_json::json;
@@ -84,21 +85,24 @@ impl Gateway {
     }
 
     /// Returns the health of the program as this host sees it.
-    pub(super) async fn report(&self) -> Report {
-        let store = async {
-            let mut last = self.last_report.lock().await;
-            if last.is_none_or(|(_, time)| time.elapsed() >= SHARED) {
-                *last = Some((Box::pin(store_report(&self.served.store)).await, Instant::now()));
+    pub(super) fn report(&self) -> LocalBoxFuture<'_, Report> {
+        Box::pin(async move {
+            let store = async {
+                let mut last = self.last_report.lock().await;
+                if last.is_none_or(|(_, time)| time.elapsed() >= SHARED) {
+                    *last =
+                        Some((Box::pin(store_report(&self.served.store)).await, Instant::now()));
+                }
+                last.map(|(report, _)| report)
+            };
+            let (store, is_blocked) = tokio::join!(store, is_blocked(&self.served.node));
+            let mut facts = self.facts(is_blocked);
+            facts.store = store;
+            for (address, host) in &self.served.contact.borrow().others {
+                facts.hosts.entry(*address).or_insert_with(|| host.clone());
             }
-            last.map(|(report, _)| report)
-        };
-        let (store, is_blocked) = tokio::join!(store, is_blocked(&self.served.node));
-        let mut facts = self.facts(is_blocked);
-        facts.store = store;
-        for (address, host) in &self.served.contact.borrow().others {
-            facts.hosts.entry(*address).or_insert_with(|| host.clone());
-        }
-        judge(&facts)
+            judge(&facts)
+        })
     }
 
     /// Returns the report as gauges, whose text is the same in both formats of Prometheus.

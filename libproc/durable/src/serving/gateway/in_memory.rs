@@ -10,11 +10,11 @@ use hyper::Request;
 use hyper::header::{HOST, HeaderValue};
 use libproc::trace;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_local;
 
 use super::{Gateway, Served, traces};
 use crate::methods::failure::Failure;
 use crate::methods::http_client::Transport;
+use crate::methods::local_task::spawn_local;
 
 /// Serves the entities on this thread, until the transport is dropped.
 pub(crate) fn transport(served: Served) -> Transport {

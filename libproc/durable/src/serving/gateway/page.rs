@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use axum_core::response::{IntoResponse as _, Response};
+use futures_util::future::LocalBoxFuture;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode, header};
 use libproc::env::unix_ms;
@@ -109,98 +110,102 @@ impl Gateway {
         }
     }
 
-    pub(super) async fn inspect(&self, question: Question) -> Outcome {
-        let entity = || Ok::<_, Failure>((question.required("kind")?, question.required("key")?));
-        match (question.method.as_str(), question.path.as_str()) {
-            ("GET", admin::ENDPOINT) => outcome(&Value::Null),
-            // Without a cluster, HTTP clients get here too, also through other hosts.
-            ("POST", admin::ENDPOINT) if self.served.is_deployed => {
-                Ok(self.stored.admin.serve_operator(&question.body).await)
-            }
-            // The master sends this itself, and does not forward it for users.
-            ("POST", "exited") if self.served.is_deployed => {
-                let process = String::from_utf8_lossy(&question.body);
-                let removed = self.served.store.remove_leases_of(&process).await;
-                removed.map_err(Failure::unavailable)?;
-                outcome(&Value::Null)
-            }
-            // Only the launcher and workers send the next three. The master does not forward them for users.
-            ("POST", "tasks") if let Some(tasks) = &self.served.tasks => {
-                let invalid = |error: serde_json::Error| Failure::bad_request(error.to_string());
-                let report = serde_json::from_slice(&question.body).map_err(invalid)?;
-                let orders = tasks.answer(&self.served.client, report).await?;
-                serde_json::to_vec(&orders).map_err(invalid)
-            }
-            ("POST", "task-files") if let Some(tasks) = &self.served.tasks => {
-                outcome(&json!(tasks.files.answer_launcher(&question).await?))
-            }
-            ("POST", file_relay::PIECE) if let Some(tasks) = &self.served.tasks => {
-                tasks.files.answer_worker(&question).await.map(Vec::from)
-            }
-            ("GET", "local-tasks") => outcome(&json!(*self.served.local_tasks.lock())),
-            ("GET", "entities/kinds") => {
-                let described = self.kinds.iter().map(|(name, kind)| {
-                    let described =
-                        json!({"single": kind.single, "methods": kind.calls.described()});
-                    ((*name).to_owned(), described)
-                });
-                outcome(&Value::Object(described.collect::<Map<_, _>>()))
-            }
-            ("GET", "entities/state") => {
-                let (kind, key) = entity()?;
-                super::state(self.calls(&kind, &key)?, key).await
-            }
-            ("POST", "entities/call") => {
-                let ((kind, key), method) = (entity()?, question.required("method")?);
-                match &self.calls(&kind, &key)?.message(&kind, &method)?.way {
-                    Way::Call(send) => {
-                        super::reply(send, key, None, (Format::Json, question.body)).await
+    pub(super) fn inspect(&self, question: Question) -> LocalBoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            let entity =
+                || Ok::<_, Failure>((question.required("kind")?, question.required("key")?));
+            match (question.method.as_str(), question.path.as_str()) {
+                ("GET", admin::ENDPOINT) => outcome(&Value::Null),
+                // Without a cluster, HTTP clients get here too, also through other hosts.
+                ("POST", admin::ENDPOINT) if self.served.is_deployed => {
+                    Ok(self.stored.admin.serve_operator(&question.body).await)
+                }
+                // The master sends this itself, and does not forward it for users.
+                ("POST", "exited") if self.served.is_deployed => {
+                    let process = String::from_utf8_lossy(&question.body);
+                    let removed = self.served.store.remove_leases_of(&process).await;
+                    removed.map_err(Failure::unavailable)?;
+                    outcome(&Value::Null)
+                }
+                // Only the launcher and workers send the next three. The master does not forward them for users.
+                ("POST", "tasks") if let Some(tasks) = &self.served.tasks => {
+                    let invalid =
+                        |error: serde_json::Error| Failure::bad_request(error.to_string());
+                    let report = serde_json::from_slice(&question.body).map_err(invalid)?;
+                    let orders = tasks.answer(&self.served.client, report).await?;
+                    serde_json::to_vec(&orders).map_err(invalid)
+                }
+                ("POST", "task-files") if let Some(tasks) = &self.served.tasks => {
+                    outcome(&json!(tasks.files.answer_launcher(&question).await?))
+                }
+                ("POST", file_relay::PIECE) if let Some(tasks) = &self.served.tasks => {
+                    tasks.files.answer_worker(&question).await.map(Vec::from)
+                }
+                ("GET", "local-tasks") => outcome(&json!(*self.served.local_tasks.lock())),
+                ("GET", "entities/kinds") => {
+                    let described = self.kinds.iter().map(|(name, kind)| {
+                        let described =
+                            json!({"single": kind.single, "methods": kind.calls.described()});
+                        ((*name).to_owned(), described)
+                    });
+                    outcome(&Value::Object(described.collect::<Map<_, _>>()))
+                }
+                ("GET", "entities/state") => {
+                    let (kind, key) = entity()?;
+                    super::state(self.calls(&kind, &key)?, key).await
+                }
+                ("POST", "entities/call") => {
+                    let ((kind, key), method) = (entity()?, question.required("method")?);
+                    match &self.calls(&kind, &key)?.message(&kind, &method)?.way {
+                        Way::Call(send) => {
+                            super::reply(send, key, None, (Format::Json, question.body)).await
+                        }
+                        Way::Subscription(_) => Err(Failure::bad_request(
+                            "this method is a subscription: use `GET` on its path",
+                        )),
                     }
-                    Way::Subscription(_) => Err(Failure::bad_request(
-                        "this method is a subscription: use `GET` on its path",
-                    )),
                 }
-            }
-            ("GET", "entities/pending") => {
-                let (kind, key) = entity()?;
-                self.calls(&kind, &key)?;
-                outcome(&json!(
-                    self.served
+                ("GET", "entities/pending") => {
+                    let (kind, key) = entity()?;
+                    self.calls(&kind, &key)?;
+                    outcome(&json!(
+                        self.served
+                            .store
+                            .pending_work(&kind, &key)
+                            .await
+                            .map_err(Failure::unavailable)?
+                    ))
+                }
+                ("GET", "entities/history") => {
+                    let (kind, key) = entity()?;
+                    outcome(&json!(self.served.store.history(&kind, &key).await))
+                }
+                ("POST", "entities/drop-promise" | "entities/drop-task") => {
+                    let ((kind, key), id) = (entity()?, question.required("id")?);
+                    match self
+                        .served
                         .store
-                        .pending_work(&kind, &key)
+                        .drop_work(&kind, &key, &id)
                         .await
-                        .map_err(Failure::unavailable)?
-                ))
-            }
-            ("GET", "entities/history") => {
-                let (kind, key) = entity()?;
-                outcome(&json!(self.served.store.history(&kind, &key).await))
-            }
-            ("POST", "entities/drop-promise" | "entities/drop-task") => {
-                let ((kind, key), id) = (entity()?, question.required("id")?);
-                match self
-                    .served
-                    .store
-                    .drop_work(&kind, &key, &id)
-                    .await
-                    .map_err(Failure::unknown)?
-                {
-                    true => outcome(&Value::Null),
-                    false => Err(Failure::conflict("this work has already ended")),
+                        .map_err(Failure::unknown)?
+                    {
+                        true => outcome(&Value::Null),
+                        false => Err(Failure::conflict("this work has already ended")),
+                    }
                 }
+                ("GET", page @ ("processes" | "metrics/snapshot")) => {
+                    self.page_of_node(page, &question.query).await
+                }
+                ("GET", "activity") => {
+                    let after_ms = question.optional("after").and_then(|it| it.parse().ok());
+                    let activity = self.activity.borrow();
+                    outcome(
+                        &json!({"step_ms": STEP_MS, "samples": activity.after(after_ms.unwrap_or(0))}),
+                    )
+                }
+                _ => self.stored.answer(&question).await,
             }
-            ("GET", page @ ("processes" | "metrics/snapshot")) => {
-                self.page_of_node(page, &question.query).await
-            }
-            ("GET", "activity") => {
-                let after_ms = question.optional("after").and_then(|it| it.parse().ok());
-                let activity = self.activity.borrow();
-                outcome(
-                    &json!({"step_ms": STEP_MS, "samples": activity.after(after_ms.unwrap_or(0))}),
-                )
-            }
-            _ => self.stored.answer(&question).await,
-        }
+        })
     }
 
     /// Keeps taking samples of the metrics, so that a page that is opened later has plots at once.

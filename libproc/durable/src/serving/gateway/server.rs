@@ -10,13 +10,14 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{oneshot, watch};
-use tokio::task::{JoinSet, spawn_local, yield_now};
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::Connection;
 use super::socket::Socket;
 use super::{Gateway, REPLY, Routes, Served};
 use crate::methods::error::{Error, Result};
+use crate::methods::local_task::spawn_local;
 use crate::methods::memory::calls::Estimates;
 use crate::methods::memory::{CONNECTION, Pool, Use};
 use crate::operations::inspector::Questions;

@@ -150,15 +150,17 @@ impl Attempt {
     }
 
     /// Sends a request of the attempt's worker for up to `within`, and returns the host that has answered.
-    pub(crate) async fn ask_as_worker(
+    pub(crate) fn ask_as_worker(
         &self,
         request: FromWorker,
         within: Duration,
-    ) -> Result<(Pid<Hosting>, ToWorker), EntityError> {
-        let (worker, router) = self.worker.as_ref().expect("only workers call this");
-        let (key, step) = (escape(&self.entity_key), self.idempotency_key.clone());
-        let work = Work { key: key.to_string(), step, worker: worker.to_string(), request };
-        router.ask_host_of(&key, work, Instant::now() + within).await
+    ) -> BoxFuture<'_, Result<(Pid<Hosting>, ToWorker), EntityError>> {
+        Box::pin(async move {
+            let (worker, router) = self.worker.as_ref().expect("only workers call this");
+            let (key, step) = (escape(&self.entity_key), self.idempotency_key.clone());
+            let work = Work { key: key.to_string(), step, worker: worker.to_string(), request };
+            router.ask_host_of(&key, work, Instant::now() + within).await
+        })
     }
 
     /// Calls a method of the attempt's entity at most once. `None`: the attempt is no longer current.

@@ -1,0 +1,24 @@
+//! Sends the call of a handle or of an HTTP request to its entity. Not generic, so that a method adds little code.
+
+use entities::__private::{Ask, CallTerms, SendsCalls};
+use entities::EntityError;
+use libproc::AskError;
+
+use crate::methods::failure::Result;
+use crate::methods::memory::calls::Expected;
+
+/// Sends an admitted call, again whenever its reply needs more memory. The outer error means that there is none.
+pub(crate) async fn send(
+    entities: &dyn SendsCalls,
+    key: &str,
+    ask: &mut dyn Ask,
+    terms: CallTerms<'_>,
+    expected: &mut Expected,
+) -> Result<Result<(), EntityError>> {
+    loop {
+        match entities.send_call(key, ask, terms, expected.reply_bytes()).await {
+            Err(EntityError::Ask(AskError::NeedsRoom(bytes))) => expected.enlarge(bytes).await?,
+            outcome => return Ok(outcome),
+        }
+    }
+}
