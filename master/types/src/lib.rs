@@ -68,6 +68,10 @@ mod role;
 mod scalar;
 mod set;
 mod shared_list;
+#[doc(hidden)] // for programs of earlier releases
+pub mod small_code {
+    pub use ::small_code::{Collect, SortIndirect};
+}
 mod state;
 mod status;
 mod task;
