@@ -133,7 +133,10 @@ class Reader:
                         self.type(short, expected, without_figures)
                     elif typed := self.as_member(command):
                         self.type(typed, expected, without_places if self.is_on_cluster else str)
-            if language in ("console", "sh"):
+            if language == "toml":
+                with (self.directory / "Cargo.toml").open("a") as manifest:
+                    manifest.write("\n" + block)
+            if language in ("console", "sh", "toml"):
                 continue
             if language == "diff":
                 self.program = patched(self.program, block)
@@ -142,7 +145,7 @@ class Reader:
             elif language == "rust":
                 self.program = block
             else:
-                sys.exit(f"{page} has a block of `{language}`: use console, sh, rust or diff")
+                sys.exit(f"{page} has a block of `{language}`: use console, sh, toml, rust or diff")
             (self.directory / "src/main.rs").write_text(self.program + self.test)
 
     def as_member(self, command: str) -> str | None:

@@ -178,7 +178,6 @@ fn parse(stat: &str) -> Option<Line> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -204,7 +203,7 @@ mod tests {
             threads: 1,
             rss_pages: 0,
         };
-        let table = BTreeMap::from([
+        let table = SortedMap::from([
             (1, line(0, 1)),
             (10, line(1, 10)),
             (11, line(1, 10)),

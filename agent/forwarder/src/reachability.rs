@@ -181,7 +181,6 @@ async fn is_silent(forwarder: SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use super::*;
 
@@ -228,7 +227,7 @@ mod tests {
         for second in 0..20 {
             core.record(peer(1), FAILED, second * 1_000);
         }
-        assert!(core.next_round(&BTreeSet::new(), 0).is_empty());
+        assert!(core.next_round(&SortedSet::new(), 0).is_empty());
         assert_eq!(core.unreachable(), []);
     }
 }

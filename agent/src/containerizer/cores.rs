@@ -97,13 +97,12 @@ fn list(numbers: &[u32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
 
     fn cores() -> Cores {
-        let nodes = BTreeMap::from([(0, numbers("0-3")), (1, numbers("4-7"))]);
-        let taken = BTreeMap::new();
+        let nodes = SortedMap::from([(0, numbers("0-3")), (1, numbers("4-7"))]);
+        let taken = SortedMap::new();
         Cores { nodes, taken }
     }
 

@@ -157,7 +157,6 @@ fn is_version_of(running: &ExecutorId, id: &ExecutorId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use types::Resources;
 
@@ -222,7 +221,7 @@ mod tests {
         let ids = ["e-0123abcd", "e-large", "f-0123abcd"].map(|id| ExecutorId::new(id).unwrap());
         let (mut executors, offer) = (Executors::default(), offer(&ids.each_ref()));
         executors.name(&mut executor(4096), &offer);
-        assert_eq!(executors.unused(), BTreeSet::from([(offer.agent_id, ids[0].clone())]));
+        assert_eq!(executors.unused(), SortedSet::from([(offer.agent_id, ids[0].clone())]));
         executors.observe(&Event::Disconnected);
         assert!(!executors.has_replaced());
     }

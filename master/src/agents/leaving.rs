@@ -128,7 +128,6 @@ impl Leaving {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
 
@@ -153,8 +152,8 @@ mod tests {
     fn changed_maintenance_needs_new_inverse_offers() {
         let party: Party = ("a".parse().unwrap(), "f".parse().unwrap());
         let mut leaving = Leaving::default();
-        let agents = BTreeSet::from([party.0.clone()]);
-        let wanted = |question| BTreeMap::from([(party.clone(), question)]);
+        let agents = SortedSet::from([party.0.clone()]);
+        let wanted = |question| SortedMap::from([(party.clone(), question)]);
         let first = question(1, 1);
         assert_eq!(leaving.survey(&agents, &wanted(first), 0).1, std::slice::from_ref(&party));
         ask(&mut leaving, "o1", party.clone(), first);
@@ -164,7 +163,7 @@ mod tests {
             assert_eq!((void.len(), again), (1, vec![party.clone()]));
             ask(&mut leaving, "o2", party.clone(), other);
         }
-        let (void, again) = leaving.survey(&agents, &BTreeMap::new(), 0);
+        let (void, again) = leaving.survey(&agents, &SortedMap::new(), 0);
         assert_eq!((void.len(), again.len()), (1, 0));
     }
 
@@ -172,8 +171,8 @@ mod tests {
     fn answered_inverse_offer_delays_the_next_one() {
         let party: Party = ("a".parse().unwrap(), "f".parse().unwrap());
         let mut leaving = Leaving::default();
-        let agents = BTreeSet::from([party.0.clone()]);
-        let wanted = BTreeMap::from([(party.clone(), question(1, 1))]);
+        let agents = SortedSet::from([party.0.clone()]);
+        let wanted = SortedMap::from([(party.clone(), question(1, 1))]);
         ask(&mut leaving, "o", party.clone(), question(1, 1));
         let answer = InverseOfferAnswer { accepted: false, at_ms: 1_000 };
         let id = "o".parse().unwrap();
@@ -184,9 +183,9 @@ mod tests {
         assert_eq!(leaving.survey(&agents, &wanted, 5_999).1, []);
         assert_eq!(leaving.survey(&agents, &wanted, 6_000).1, std::slice::from_ref(&party));
         assert_eq!(leaving.answers(&party.0).collect::<Vec<_>>(), [(&party.1, &answer)]);
-        leaving.survey(&agents, &BTreeMap::new(), 7_000);
+        leaving.survey(&agents, &SortedMap::new(), 7_000);
         assert_eq!(leaving.answers(&party.0).count(), 1);
-        leaving.survey(&BTreeSet::new(), &BTreeMap::new(), 7_000);
+        leaving.survey(&SortedSet::new(), &SortedMap::new(), 7_000);
         assert_eq!(leaving.answers(&party.0).count(), 0);
     }
 }

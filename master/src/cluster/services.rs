@@ -398,8 +398,6 @@ impl ServiceChanges {
 #[cfg(test)]
 mod tests {
 
-    use std::collections::BTreeMap;
-
     use api::services::ListenOn;
     use proptest::prelude::*;
 
@@ -448,7 +446,7 @@ mod tests {
         assert_eq!([number(&services, "/b"), number(&services, "/c")], [Some(2), Some(3)]);
         let restored = Services::restored(services.records.values().cloned());
         assert_eq!(restored, services);
-        assert_eq!(services.advance(KEEP_MS, BTreeMap::new()).removed, [1]);
+        assert_eq!(services.advance(KEEP_MS, SortedMap::new()).removed, [1]);
     }
 
     #[test]
@@ -463,13 +461,13 @@ mod tests {
             services.set((&data, &role(&data)), dash, true).unwrap();
             services.set((&shop, &role(&shop)), changed, true).unwrap();
             let mut services = Services::restored(services.records.into_values());
-            services.advance(KEEP_MS - 1, BTreeMap::new());
+            services.advance(KEEP_MS - 1, SortedMap::new());
             assert_eq!(holder(&services), None);
             let mut same_role = services.clone();
             let (other, new) = (framework("other"), vec![info("/new", &[8000])]);
             same_role.set((&other, &role(&shop)), new, true).unwrap();
             assert_eq!(holder(&same_role).as_deref(), Some("/new"));
-            services.advance(KEEP_MS, BTreeMap::new());
+            services.advance(KEEP_MS, SortedMap::new());
             assert_eq!(holder(&services), None, "a refused service does not wait for the port");
             services.set((&data, &role(&data)), vec![info("/dash", &[8000])], true).unwrap();
             assert_eq!(holder(&services).as_deref(), Some("/dash"));
@@ -543,7 +541,7 @@ mod tests {
         };
         assert!(!gets(&mut services, &two, 1) && gets(&mut services, &one, 1));
         assert!(!gets(&mut services, &two, 2));
-        services.advance(CLAIM_MS, BTreeMap::new());
+        services.advance(CLAIM_MS, SortedMap::new());
         assert!(gets(&mut services, &two, 2));
     }
 
@@ -553,7 +551,7 @@ mod tests {
             steps in prop::collection::vec((0..3_u8, 0..4_u8, prop::collection::btree_set(1..6_u16, 0..4), any::<bool>()), 1..20),
         ) {
             let mut services = Services::default();
-            let mut stored = BTreeMap::new();
+            let mut stored = SortedMap::new();
             for (framework_id, id, ports, complete) in steps {
                 let ports: Vec<u16> = ports.into_iter().collect();
                 let info = info(&id.to_string(), &ports);

@@ -1,6 +1,5 @@
 //! The state stays consistent under random events.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use api::authority::{Grants, Requester};
 use api::master::FrameworkState;
 use api::services::SERVICE;
 use proptest::prelude::*;
+use small_code::SortedSet;
 use types::{AgentInfo, CommandInfo, ExecutorId, ExecutorInfo, FrameworkInfo, Offer, Reason};
 use types::{DiscoveryInfo, Labels, REQUEST_LABEL, Visibility};
 use types::{Resources, Role, Source, Task, TaskId, TaskInfo, TaskState, TaskStatus, UpdateId};
@@ -111,7 +111,8 @@ fn connect(cluster: &mut ClusterState, n: u8, address: u8) {
 }
 
 fn take_offers_of(cluster: &mut ClusterState, of: impl Fn(&Offer) -> bool) {
-    let ids: BTreeSet<OfferId> = cluster.offers().filter(|o| of(o)).map(|o| o.id.clone()).collect();
+    let ids: SortedSet<OfferId> =
+        cluster.offers().filter(|o| of(o)).map(|o| o.id.clone()).collect();
     cluster.take_offers(&ids);
 }
 

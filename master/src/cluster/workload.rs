@@ -365,7 +365,7 @@ mod tests {
             entry.task.state = TaskState::Finished;
         });
         assert_eq!(used(&work), None);
-        let states = BTreeMap::from([(TaskState::Finished, 1)]);
+        let states = SortedMap::from([(TaskState::Finished, 1)]);
         assert_eq!(work.sums().states, states);
     }
 }

@@ -243,7 +243,6 @@ fn encoded(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use api::master::FrameworkState;
     use types::FrameworkInfo;
@@ -264,7 +263,7 @@ mod tests {
         counters.suppress([Role::any()]);
         let mut events = EventCounts::default();
         events.sent(&id, "Offers");
-        let mut values = BTreeMap::new();
+        let mut values = SortedMap::new();
         metrics.add(&framework, &events, &mut values);
         let value =
             |name: &str| values[&format!("master/frameworks/my%20jobs%2F%C3%A9/f-1/{name}")];

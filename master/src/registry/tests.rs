@@ -181,7 +181,7 @@ fn stored_records_are_recovered() {
         Operation::KeepFramework(framework("f", Some(9))),
         Operation::KeepFramework(framework("g", None)),
         Operation::EndFramework("g".parse().unwrap(), 10),
-        Operation::SetWeights(BTreeMap::from([(role.clone(), 2_000)])),
+        Operation::SetWeights(SortedMap::from([(role.clone(), 2_000)])),
         Operation::SetQuotas(BTreeMap::from([(role, quota("cpus:2"))])),
         Operation::Maintain(schedule(&["m", "n"])),
         Operation::Maintain(Maintenance::TakeDown(vec![machine("m")])),

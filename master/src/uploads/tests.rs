@@ -7,6 +7,7 @@ use api::uploads::{Hasher, UploadInfo, UploadRefusal, in_role};
 use api::uploads::{KeeperKey, KeeperReport, MAX_UPLOAD_BYTES, Progress};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use small_code::SortedSet;
 use types::{FrameworkId, Quota, Role, UploadDigest};
 
 use super::replication::{
@@ -358,7 +359,7 @@ impl Stage {
     }
 
     fn piece(&mut self, upload: &UploadInfo, length: usize) -> Result<Step, UploadRefusal> {
-        let known = (&self.1, || Some(BTreeSet::new()));
+        let known = (&self.1, || Some(SortedSet::new()));
         self.0.piece((upload, None), (0, length), known, self.2)
     }
 }
@@ -479,7 +480,7 @@ fn limit_of_a_role_bounds_its_uploads_and_removes_only_its_own() {
             catalog,
             (new.size, arriving),
             room,
-            || Some(BTreeSet::new()),
+            || Some(SortedSet::new()),
             UNUSED_MS,
         )
     };

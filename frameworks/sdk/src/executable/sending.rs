@@ -214,7 +214,6 @@ async fn agents(master: &MasterClient, within: Duration) -> Result<Vec<AgentSumm
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use super::*;
 
@@ -234,7 +233,7 @@ mod tests {
             digest: content.digest(),
             name,
             constraints: Executable::open(Path::new(OWN)).unwrap().constraints(),
-            unfit: BTreeSet::new(),
+            unfit: SortedSet::new(),
             path,
             content,
         };

@@ -194,7 +194,6 @@ fn largest(all: SortedMap<String, Amounts>, total: &Amounts) -> SortedMap<String
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -209,8 +208,8 @@ mod tests {
             history.add(Sample {
                 at,
                 total: cpus(1.0),
-                framework: BTreeMap::new(),
-                role: BTreeMap::new(),
+                framework: SortedMap::new(),
+                role: SortedMap::new(),
                 running: 0,
                 failed: 0,
             });
