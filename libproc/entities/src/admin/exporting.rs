@@ -15,7 +15,7 @@ use crate::forms::pending::PENDING;
 use crate::forms::record::{Names, Record, decode};
 use crate::forms::stored_state::StoredState;
 use crate::host::store::Store;
-use crate::joining::{join_all, try_join_all};
+use crate::node::joining::{join_all, try_join_all};
 use crate::routing::followers;
 use crate::storage::abandoning::REPLIES_MS;
 use crate::storage::entity_store::EntityStore;

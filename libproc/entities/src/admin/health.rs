@@ -6,7 +6,7 @@ use state::StorageError;
 
 use crate::admin::waiting::Waiting;
 use crate::host::store::Store;
-use crate::joining::try_join_all;
+use crate::node::joining::try_join_all;
 use crate::replicated::usage::Usage;
 use crate::storage::lease::LEASES;
 use crate::storage::leases::{LIST, OtherLease};

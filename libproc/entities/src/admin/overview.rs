@@ -15,7 +15,7 @@ use crate::forms::key::{escape, escaped_prefixes, unescape};
 use crate::forms::level::is_marker;
 use crate::forms::record::{Names, RECORDS};
 use crate::host::store::Store;
-use crate::joining::join_all;
+use crate::node::joining::join_all;
 use crate::replicated::served::{self, LOG};
 use crate::replicated::usage::Usage;
 use crate::storage::error::AdminError;

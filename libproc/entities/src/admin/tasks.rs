@@ -15,7 +15,7 @@ use crate::forms::record::{self, Names, RECORDS, decode, set};
 use crate::forms::task::{QUEUE, RUNNER, STOPPED, Starter, TASKS, entry_name, stopped_id};
 use crate::forms::work::{StoredWork, name};
 use crate::host::store::Store;
-use crate::joining::try_join_all;
+use crate::node::joining::try_join_all;
 use crate::routing::followers::{Following, Stored, followers};
 use crate::routing::protocol::{BegunAttempt, ReportStatus, ReportTask};
 use crate::storage::lease::is_over;

@@ -15,7 +15,7 @@ use crate::forms::record::{self, Names, RECORDS, decode};
 use crate::forms::timer_action::TimerAction;
 use crate::forms::work::{StoredWork, WorkKind};
 use crate::host::store::Store;
-use crate::joining::try_join_all;
+use crate::node::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::stuck::{Noted, STUCK, Work};
 use crate::storage::timer_index;

@@ -6,8 +6,8 @@ use libproc::prelude::*;
 
 use super::{Entity, Host, LOOK};
 use crate::forms::timing::CORRECTION_MS;
-use crate::joining::join_all;
 use crate::node::clock::Reading;
+use crate::node::joining::join_all;
 use crate::storage::timer_index;
 
 /// Pause between two pages of the index. Bounds the load on the store.

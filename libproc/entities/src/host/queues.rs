@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::forms::level::Level;
 use crate::forms::queued::{PERMITS, QUEUED, permit_name, prefix_of, step_of};
 use crate::instance::method::StepOptions;
-use crate::joining::join_all;
+use crate::node::joining::join_all;
 use crate::routing::protocol::{Admission, Admit};
 use crate::routing::router::Router;
 use crate::storage::entity_store::EntityStore;

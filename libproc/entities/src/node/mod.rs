@@ -4,6 +4,7 @@ pub(crate) mod attempts;
 pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod history;
+pub(crate) mod joining;
 pub(crate) mod memory;
 pub(crate) mod meters;
 pub(crate) mod passivation;

@@ -22,7 +22,7 @@ use crate::host::store::Store;
 use crate::instance::entity::Entity;
 use crate::instance::kind;
 use crate::instance::shell::Shell;
-use crate::joining::join_all;
+use crate::node::joining::join_all;
 use crate::routing::followers::{Following, Stored, followers};
 use crate::routing::protocol::host_id;
 use crate::storage::entity_store::EntityStore;

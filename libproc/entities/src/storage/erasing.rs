@@ -4,7 +4,7 @@
 use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
-use crate::joining::try_join_all;
+use crate::node::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.

@@ -13,7 +13,7 @@ use tokio::sync::watch::Sender;
 use tokio::time::{Instant, sleep};
 
 use crate::forms::record::{decode, encode, set};
-use crate::joining::{join_all, try_join_all};
+use crate::node::joining::{join_all, try_join_all};
 use crate::routing::{lost, rendezvous};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::lease::{Lease, LeaseContent, RENEWALS, is_over, live, pings, probe};

@@ -7,7 +7,7 @@ use crate::forms::overflow;
 use crate::forms::record::{Names, Record};
 use crate::forms::task::entry_name;
 use crate::forms::work::StoredWork;
-use crate::joining::try_join_all;
+use crate::node::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Overflow;
 

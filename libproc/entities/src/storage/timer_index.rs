@@ -10,7 +10,7 @@ use state::{Change, Storage, StorageError};
 
 use crate::forms::record::{self, Names, Record, decode, due_name, due_prefix, encode};
 use crate::forms::timing::is_set_back;
-use crate::joining::try_join_all;
+use crate::node::joining::try_join_all;
 
 /// Time before its timer at which an entity is started, in milliseconds.
 pub(crate) const LEAD_MS: u64 = 500;
