@@ -59,9 +59,9 @@ proptest! {
         let ours = (SortedMap::from_iter(pairs.clone()), SortedSet::from_iter(pairs.clone()));
         let expected = (BTreeMap::from_iter(pairs.clone()), BTreeSet::from_iter(pairs));
         assert_eq!(format!("{ours:?}"), format!("{expected:?}"));
-        let bytes = rmp_serde::to_vec(&expected).unwrap();
-        assert_eq!(rmp_serde::to_vec(&ours).unwrap(), bytes);
-        assert_eq!(ours, rmp_serde::from_slice(&bytes).unwrap());
+        let bytes = rmp_serde::to_vec(&expected).expect("it can be encoded");
+        assert_eq!(rmp_serde::to_vec(&ours).expect("it can be encoded"), bytes);
+        assert_eq!(ours, rmp_serde::from_slice(&bytes).expect("it can be decoded"));
     }
 }
 
