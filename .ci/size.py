@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Fails if the machine code of the README's bank exceeds the size in .ci/size.tsv by more than 3 %.
 
-Builds the last commit with PostgreSQL and Cargo's default release profile, which takes about six minutes on two cores.
+Builds the last commit with PostgreSQL and Cargo's default release profile, which takes about eight minutes on two cores.
 """
 import argparse
 import platform
