@@ -19,7 +19,7 @@ pub use iterators::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, Values, Valu
 
 /// A sorted vector, divided into chunks so that an insertion moves few entries.
 ///
-/// It generates about a fifth of the code of a `BTreeMap`. Prefer a `BTreeMap` for millions of entries.
+/// It generates much less code than a `BTreeMap`. Prefer a `BTreeMap` for millions of entries.
 #[derive(Clone)]
 pub struct SortedMap<K, V> {
     /// Only an empty map can have an empty chunk, which saves an allocation at the next insertion.
@@ -275,7 +275,7 @@ impl<K, V> SortedMap<K, V> {
         std::iter::from_fn(move || self.remove_next(&mut at, &mut chosen))
     }
 
-    /// Returns the position before `key`, or the one after it.
+    /// Returns the position before `key`, or with `is_after` the position after it.
     fn beside<Q: Ord + ?Sized>(&self, key: &Q, is_after: bool) -> Position
     where
         K: Borrow<Q>,

@@ -7,7 +7,8 @@ use libproc::AskError;
 use crate::methods::failure::Result;
 use crate::methods::memory::calls::Expected;
 
-/// Sends an admitted call, again whenever its reply needs more memory. The outer error means that there is none.
+/// Sends a call after [`Expected::admit`]. If the entity expects a larger reply, reserves more memory and repeats the
+/// call. The outer error means that this host lacks that memory.
 pub(crate) async fn send(
     entities: &dyn SendsCalls,
     key: &str,

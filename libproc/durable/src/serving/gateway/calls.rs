@@ -163,7 +163,7 @@ impl<P: Accepts<M>, M: Wire + Clone> Prepared for Asked<P, M> {
     }
 }
 
-/// Decodes the body of a call to the entity with a key.
+/// Decodes the body of a call. The string is the entity's key, for error messages.
 type Prepare = fn(&Receiver, &str, Format, Bytes) -> Result<Box<dyn Prepared>, Failure>;
 
 fn prepare<P: Accepts<M>, M: Wire + Clone>(
