@@ -20,6 +20,8 @@ const REFUSE_PERCENT: usize = 70;
 const REPLACE_PERCENT: usize = 75;
 /// Percentage of the limit that the kernel enforces, from which memory is critical.
 const CRITICAL_PERCENT: usize = 90;
+/// Number of connections for requests that are accepted while memory is critical.
+const CRITICAL_CONNECTIONS: usize = 64;
 
 /// The purpose of a reservation. The first four are connections, and each of them leaves room for those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,15 +113,26 @@ impl Ledger {
     }
 
     /// Returns true if there is room for `bytes`. Output of 0 bytes stands for output whose size is not known yet.
-    pub(super) fn fits(&self, purpose: Use, bytes: usize, read: impl FnOnce() -> Reading) -> bool {
+    pub(super) fn fits(
+        &self,
+        purpose: Use,
+        bytes: usize,
+        mut read: impl FnMut() -> Reading,
+    ) -> bool {
         let (Capacity { memory, sockets, excess }, reserve) = (self.capacity, self.reserve());
         let (own, count) = (self.bytes[purpose as usize] + bytes, self.counts[purpose as usize]);
         let output = self.bytes[Use::Output as usize];
         let expected = self.bytes[Use::Request as usize] + self.bytes[Use::Handling as usize];
         let (connections, open) = (of_connections(&self.bytes), self.connections());
         let room = (memory / 2 - reserve).max(CONNECTIONS_MIN * CONNECTION);
+        let for_requests = open - self.counts[Use::LongLived as usize];
         match purpose {
             Use::Health => count < excess,
+            Use::Call | Use::Route
+                if for_requests >= CRITICAL_CONNECTIONS && read().is_critical() =>
+            {
+                false
+            }
             Use::Call => connections + bytes <= room && open < sockets,
             Use::Route => connections + bytes <= room - room / 16 && open < sockets - sockets / 16,
             Use::LongLived if count >= sockets - sockets / 8 => false,
@@ -243,5 +256,19 @@ mod tests {
         fill(&mut host, Output, 8 * MIB, 70);
         assert_eq!(fill(&mut host, Handling, MIB, 70), 0);
         assert!(host.fits(Output, 0, || Reading { percent: 70, enforced_percent: 0 }));
+    }
+
+    #[test]
+    fn few_connections_are_accepted_while_memory_is_critical() {
+        for (percent, expected) in [(89, CONNECTIONS_MIN), (90, CRITICAL_CONNECTIONS)] {
+            let mut ledger =
+                Ledger::new(Capacity { memory: 128 << 20, sockets: 10_000, excess: 1 });
+            let read = || Reading { percent, enforced_percent: percent };
+            while ledger.fits(Use::Call, CONNECTION, read) {
+                ledger.add(Use::Call, CONNECTION);
+            }
+            assert_eq!(ledger.connections(), expected);
+            assert!(ledger.fits(Use::Health, CONNECTION, read));
+        }
     }
 }
