@@ -2,7 +2,7 @@
 //!
 //! `rules` decides what fits, and `calls` reserves memory for the calls that a request causes.
 
-mod allocator;
+pub(crate) mod allocator;
 pub(crate) mod calls;
 mod rules;
 

@@ -128,6 +128,7 @@ fn is_locked(path: &Path) -> bool {
 }
 
 fn open_file(name: &str, path: &Path) -> Result<FileStorage> {
+    crate::methods::memory::allocator::prepare_for_file();
     match FileStorage::open(path) {
         Ok(storage) => Ok(storage.refusing_when_full()),
         Err(_) if is_locked(path) => Err(Error::new(format!(

@@ -5,6 +5,7 @@
 mod creation;
 mod design;
 mod endings;
+mod large_states;
 mod machines;
 mod memory;
 mod methods;

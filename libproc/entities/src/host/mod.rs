@@ -207,15 +207,17 @@ impl Host {
         let earlier = self.earlier_host(&key, ctx);
         let may_stop = self.kind.is_stored && !self.always.contains(&key);
         let opening = async move {
-            let seat = entity_store.residents.admit(may_stop).await?;
+            let mut admitted = entity_store.residents.admit(may_stop).await?;
             let opened = match earlier.await {
                 Some(host) => Ok(Opening::Elsewhere(host)),
-                None => entity_store.open(names, &lease, takeover, &readable).await,
+                None => {
+                    entity_store.open(names, &lease, takeover, &readable, admitted.seat()).await
+                }
             };
             if lease.is_suspended() && matches!(opened, Ok(Opening::Opened(_))) {
                 lease.resumed().await;
             }
-            Some((opened, lease, seat.into_seat()))
+            Some((opened, lease, admitted.into_seat()))
         };
         ctx.defer_movable(opening, |host, opening, ctx| match opening {
             Some((opening, lease, seat)) => host.opened(key, opening, (lease, seat), ctx),
@@ -257,6 +259,12 @@ impl Host {
                 self.note_failed_start(&key, &why, epoch, ctx);
                 self.pauses.start_failed(&key, why.clone(), Instant::now());
                 return self.not_started(&key, &Err(why), ctx);
+            }
+            Ok(Opening::NoRoom(owned)) => {
+                if let Some(Entity::Starting { epoch, .. }) = self.entities.get_mut(&key) {
+                    *epoch = owned;
+                }
+                return self.not_started(&key, &Err(NotStarted::HostFull), ctx);
             }
             Err(StorageError::Full) => {
                 return self.not_started(&key, &Err(NotStarted::StoreFull), ctx);

@@ -299,6 +299,12 @@ impl Store {
         self.entity_store.residents.limit()
     }
 
+    /// Waits until the host has room to read a state. The future must be polled until it ends or is dropped.
+    #[doc(hidden)]
+    pub async fn reserve_read(&self) -> crate::node::copies::Reservation {
+        self.entity_store.residents.reads.clone().reserve().await
+    }
+
     /// Returns the metrics of each message that entities on this node have received.
     #[doc(hidden)]
     pub fn meter_readings(&self) -> Vec<MeterReading> {

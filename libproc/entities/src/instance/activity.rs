@@ -71,6 +71,11 @@ impl Activity {
         !self.was_ever_used && self.pending() == 0
     }
 
+    /// Returns true if the entity has just started for a request that has not arrived yet.
+    pub(crate) fn awaits_first_use(&self) -> bool {
+        !self.was_ever_used && self.seat.as_ref().is_some_and(Seat::is_new)
+    }
+
     /// Returns true if the entity has no work, and was not used since the last call.
     pub(crate) fn check_idle(&mut self) -> bool {
         self.was_idle = !std::mem::take(&mut self.was_used) && self.pending() == 0;
@@ -170,8 +175,8 @@ impl Activity {
     }
 
     /// Returns `None` if the entity is not stopped to save memory.
-    pub(crate) fn seat(&self) -> Option<&Seat> {
-        self.seat.as_ref()
+    pub(crate) fn seat(&mut self) -> Option<&mut Seat> {
+        self.seat.as_mut()
     }
 
     /// Updates the entity's share of the memory of its host.

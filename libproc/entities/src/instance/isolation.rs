@@ -5,7 +5,8 @@
 //! a constraint is new, the instance ends, and the next one isolates the repeated messages. Constraints apply to JSON
 //! copies, so kinds without [`Entity::SQL`] skip this at compile time.
 //!
-//! Work waits in the same queue while the lease of the node is suspended, or the next write is already large.
+//! Work waits in the same queue while the lease of the node is suspended, the next write is already large, or the host
+//! has no room for [further writes](crate::node::copies).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,6 +48,15 @@ pub(crate) struct Isolation<A: Entity> {
     waiting: VecDeque<Stashed<A>>,
     /// True while they wait for the lease. Unlike the lease itself, this does not change between two checks in a row.
     awaits_lease: bool,
+    turn: Turn,
+}
+
+/// The turn of an entity to run methods, while the host has no room for the writes of all.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    NotRequested,
+    Awaited,
+    Granted,
 }
 
 /// The data for undoing a message.
@@ -79,6 +89,7 @@ impl<A: Entity> Isolation<A> {
             trial: None,
             waiting,
             awaits_lease: false,
+            turn: Turn::NotRequested,
         })
     }
 
@@ -97,7 +108,7 @@ impl<A: Entity> Inner<A> {
     }
 
     /// Returns true if the next handler must [wait](Inner::await_write), because it would share a write, the lease
-    /// is suspended, or the journal is congested.
+    /// is suspended, the journal is congested, or the host has no room for further writes.
     #[inline]
     pub(crate) fn must_await_write(&mut self, ctx: &mut Context<Shell<A>>) -> bool {
         if self.site.lease().is_suspended() {
@@ -107,7 +118,10 @@ impl<A: Entity> Inner<A> {
             self.isolation.get_or_insert_with(|| Isolation::boxed(None, false));
             return true;
         }
-        self.isolation.as_ref().is_some_and(|isolation| isolation.awaits_lease)
+        if A::METHODS.is_some() && self.site.store().residents.writes.is_busy() {
+            self.await_turn(ctx);
+        }
+        self.isolation.as_ref().is_some_and(|it| it.awaits_lease || it.turn == Turn::Awaited)
             || A::SQL
                 && self.is_isolating()
                 && (!self.journal.is_settled() || self.handler.is_async())
@@ -125,6 +139,25 @@ impl<A: Entity> Inner<A> {
                 shell.run_isolated(ctx);
             });
         }
+    }
+
+    #[cold]
+    fn await_turn(&mut self, ctx: &mut Context<Shell<A>>) {
+        if *self.turn() != Turn::NotRequested {
+            return;
+        }
+        *self.turn() = Turn::Awaited;
+        let writes = self.site.store().residents.writes.clone();
+        ctx.defer_movable(writes.reserve(), |shell, reservation, ctx| {
+            drop(reservation); // a slow method must not delay other entities, and its write is counted anyway
+            *shell.inner.turn() = Turn::Granted;
+            shell.run_isolated(ctx);
+            *shell.inner.turn() = Turn::NotRequested;
+        });
+    }
+
+    fn turn(&mut self) -> &mut Turn {
+        &mut self.isolation.get_or_insert_with(|| Isolation::boxed(None, false)).turn
     }
 
     /// Runs `work` when the current write and the work that already waits for it are complete.

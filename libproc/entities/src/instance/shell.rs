@@ -366,7 +366,7 @@ impl<A: Entity> Actor for Shell<A> {
         self.inner.release(self.inner.journal.disconnect_posts(), ctx);
         if let Some(seat) = self.inner.activity.seat() {
             let local = ctx.local();
-            seat.set_stop(Box::new(move || local.run(Shell::make_room)));
+            seat.started(Box::new(move || local.run(Shell::make_room)));
         }
         let local = ctx.local();
         let (lease, address) = (self.inner.site.lease().clone(), ctx.node().address());

@@ -41,7 +41,11 @@ impl<A: Entity> Shell<A> {
 
     /// Stops the entity to save memory, unless it has work.
     pub(crate) fn make_room(&mut self, ctx: &mut Context<Self>) {
+        // An entity that was started ahead of its timer is started again in time.
+        let awaits_request =
+            self.inner.activity.awaits_first_use() && !self.inner.has_imminent_timer();
         let has_work = self.inner.activity.pending() > 0
+            || awaits_request
             || self.owes_answer()
             || self.inner.inbox.is_reading();
         match self.inner.activity.seat() {

@@ -24,6 +24,8 @@ use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Write;
 use crate::storage::timer_index::earlier;
 
+/// Size in bytes from which a host that lacks memory does not keep the encoded form of a state between methods.
+const LARGE_STATE: usize = 4 << 10;
 /// Time that a write may take before the entity stops. Pending asks then fail.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum number of replies and messages that are held back. If it is exceeded, the entity stops.
@@ -165,6 +167,11 @@ impl<A: Entity> Shell<A> {
         }
         self.inner.check_invariants(ctx);
         if self.inner.journal.is_settled() {
+            if self.inner.journal.snapshot_bytes() >= LARGE_STATE
+                && self.inner.site.store().residents.is_crowded()
+            {
+                self.inner.journal.forget_current_state();
+            }
             if self.inner.life.is_closing() {
                 self.advance_life(life::Event::Settled, ctx);
             } else if let Some(queued) = self.inner.backlog.next_queued() {
@@ -181,7 +188,10 @@ fn store(
     version: u32,
     mut write: Write,
 ) -> BoxFuture<'static, Written> {
+    let bytes = write.changes.iter().map(state::Change::size).sum();
+    let copy = entity_store.residents.writes.count(bytes);
     Box::pin(async move {
+        let _copy = copy;
         let storage = &*entity_store.storage;
         // Rare steps are boxed, so that this future stays small.
         if let Some(Some(time_ms)) = write.earlier_index

@@ -7,7 +7,8 @@ use std::path::Path;
 const SHORT_PERCENT: usize = 80;
 
 /// Returns the lowest limit of this process's control groups, or the memory of the machine, in bytes.
-pub(crate) fn limit() -> usize {
+#[must_use]
+pub fn limit() -> usize {
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits =
         limit_files(&groups).filter_map(|file| read_to_string(file).ok()?.trim().parse().ok());

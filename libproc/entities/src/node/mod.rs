@@ -3,6 +3,7 @@
 pub(crate) mod attempts;
 pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod copies;
 pub(crate) mod history;
 pub(crate) mod joining;
 pub(crate) mod memory;

@@ -3,6 +3,9 @@
 //! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn
 //! clears it, or stops the entity if it is clear. Sizes are estimates, so the real memory has the last word: while it
 //! is short, no more entities run than before, and only then is a start refused.
+//!
+//! The size of a stored state is unknown until it is read. So only a few entities load their states at once, and each
+//! of them first waits for room again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -12,6 +15,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
+
+use crate::node::copies::{Copies, Reservation};
 
 /// Estimated memory of an entity without its stored data, in bytes.
 const BASE: usize = 8 << 10;
@@ -24,13 +29,20 @@ const STOP_PERCENT: usize = 45;
 const FULL_PERCENT: usize = 50;
 /// Maximum number of entities that the hand passes at a time.
 const PASSED_MAX: usize = 256;
-/// Number of starts after which the real memory is read again.
-const STARTS_PER_READING: u64 = 32;
+/// Growth of the estimates in bytes after which the real memory is read again.
+const GROWTH_PER_READING: usize = 32 * BASE;
 /// Number of small entities that may run however short the memory is.
 const RESIDENTS_MIN: usize = 32;
 /// Maximum number of entities that start at once.
 const STARTS_MAX: usize = 256;
-/// Maximum time for which a start waits for room, and the interval at which it checks.
+/// Bytes of memory for each byte that is being read, and written. Decoding and the storage make further copies.
+const MEMORY_PER_READ: usize = 64;
+const MEMORY_PER_WRITE: usize = 32;
+/// Maximum time for which the load of a state waits for room. It delays other loads meanwhile.
+const LOAD_PATIENCE: Duration = Duration::from_millis(50);
+/// Time for which an entity that has started is kept for its first request.
+const FIRST_REQUEST: Duration = Duration::from_secs(1);
+/// Maximum time for which a start waits for room, and its first pause between two checks.
 const PATIENCE: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_millis(2);
 /// Minimum interval of the warnings about refused starts.
@@ -45,6 +57,8 @@ pub(crate) struct Residents {
     limit: OnceLock<usize>,
     clock: Mutex<Clock>,
     starts: Semaphore,
+    pub(crate) reads: Arc<Copies>,
+    pub(crate) writes: Arc<Copies>,
 }
 
 #[derive(Default)]
@@ -56,6 +70,8 @@ struct Clock {
     /// Sum of all estimates, and of those of the entities that were asked to stop.
     bytes: usize,
     leaving: usize,
+    /// Sum of the increases of estimates since the real memory was read.
+    growth: usize,
     /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed
     /// since. `None`: memory is not short.
     ceiling: Option<(usize, usize)>,
@@ -105,6 +121,7 @@ impl Clock {
     /// Lowers the ceiling whenever a shortage grows. The allocator keeps freed memory, so a shortage does not shrink
     /// with it.
     fn observe(&mut self, shortage: Option<usize>) {
+        self.growth = 0;
         let lower = (self.bytes - self.bytes / 20).max(RESIDENTS_MIN * BASE);
         self.ceiling = shortage.map(|percent| match self.ceiling {
             Some((highest, bytes)) if percent <= highest => (highest, bytes),
@@ -135,6 +152,8 @@ impl Default for Residents {
             limit: OnceLock::new(),
             clock: Mutex::default(),
             starts: Semaphore::new(STARTS_MAX),
+            reads: Arc::default(),
+            writes: Arc::default(),
         }
     }
 }
@@ -143,6 +162,10 @@ impl Default for Residents {
 pub(crate) struct Admitted<'a>(Option<(Seat, SemaphorePermit<'a>)>);
 
 impl Admitted<'_> {
+    pub(crate) fn seat(&mut self) -> Option<&mut Seat> {
+        self.0.as_mut().map(|(seat, _)| seat)
+    }
+
     /// Lets the next entity start.
     pub(crate) fn into_seat(self) -> Option<Seat> {
         self.0.map(|(seat, _)| seat)
@@ -151,7 +174,15 @@ impl Admitted<'_> {
 
 impl Residents {
     pub(crate) fn set_limit(&self, bytes: usize) {
-        self.limit.get_or_init(|| bytes);
+        let limit = self.limit.get_or_init(|| bytes);
+        self.reads.set_limit(limit / MEMORY_PER_READ);
+        self.writes.set_limit(limit / MEMORY_PER_WRITE);
+    }
+
+    /// Returns true if memory is short, or the entities exceed their share of it.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let clock = self.clock.lock();
+        clock.ceiling.is_some() || clock.bytes > clock.share(self.limit(), FULL_PERCENT)
     }
 
     pub(crate) fn limit(&self) -> usize {
@@ -173,10 +204,16 @@ impl Residents {
         }
         let until = Instant::now() + PATIENCE;
         let permit = self.starts.acquire().await.ok()?;
+        self.await_room(until, shortage).await.then(|| Admitted(Some((self.seat(), permit))))
+    }
+
+    /// Returns false if there is no room at the time `until`.
+    async fn await_room(&self, until: Instant, shortage: fn() -> Option<usize>) -> bool {
+        let mut pause = AGAIN;
         loop {
             let (is_full, is_shrinking, is_short) = {
                 let mut clock = self.clock.lock();
-                if clock.next.is_multiple_of(STARTS_PER_READING) {
+                if clock.growth >= GROWTH_PER_READING {
                     clock.observe(shortage());
                 }
                 clock.shrink(self.limit());
@@ -188,7 +225,7 @@ impl Residents {
             };
             let is_late = Instant::now() >= until;
             if !is_full || (!is_shrinking || is_late) && !is_short {
-                return Some(Admitted(Some((self.seat(), permit))));
+                return true;
             }
             if is_late {
                 // No start follows that would notice the end of the shortage.
@@ -202,9 +239,10 @@ impl Residents {
                          subscribers: give it more memory, or add hosts"
                     );
                 }
-                return None;
+                return false;
             }
-            sleep(AGAIN).await;
+            sleep(pause.min(until - Instant::now())).await;
+            pause += pause / 4; // frequent checks of hundreds of starts would occupy a thread
         }
     }
 
@@ -213,11 +251,19 @@ impl Residents {
         let number = clock.next;
         clock.next += 1;
         clock.bytes += BASE;
+        clock.growth += BASE;
         clock.residents.insert(
             number,
             Resident { bytes: BASE, flags: flags.clone(), is_asked: false, stop: None },
         );
-        Seat { residents: self.clone(), number, bytes: BASE, flags }
+        Seat {
+            residents: self.clone(),
+            number,
+            bytes: BASE,
+            flags,
+            load: None,
+            started: Instant::now(),
+        }
     }
 }
 
@@ -228,10 +274,33 @@ pub(crate) struct Seat {
     /// The estimate that was recorded last.
     bytes: usize,
     flags: Arc<Flags>,
+    /// `None`: the entity is not loading its state.
+    load: Option<Reservation>,
+    started: Instant,
 }
 
 impl Seat {
-    pub(crate) fn set_stop(&self, stop: Stop) {
+    /// Waits until the entity may load its stored state. Returns false if there is no room.
+    pub(crate) async fn begin_load(&mut self) -> bool {
+        self.begin_load_with(crate::node::memory::shortage).await
+    }
+
+    async fn begin_load_with(&mut self, shortage: fn() -> Option<usize>) -> bool {
+        self.load = Some(self.residents.reads.clone().reserve().await);
+        self.residents.await_room(Instant::now() + LOAD_PATIENCE, shortage).await
+    }
+
+    /// Returns true if the request that has started the entity may still be on its way.
+    pub(crate) fn is_new(&self) -> bool {
+        self.started.elapsed() < FIRST_REQUEST
+    }
+
+    /// Records that the entity has started, which lets the next one load its state.
+    pub(crate) fn started(&mut self, stop: Stop) {
+        if let Some(load) = self.load.take() {
+            load.finish(self.bytes / EXPANSION);
+        }
+        self.started = Instant::now();
         self.residents.clock.lock().update(self.number, |resident| resident.stop = Some(stop));
     }
 
@@ -241,8 +310,9 @@ impl Seat {
         self.flags.is_busy.store(is_busy, Relaxed);
         let bytes = BASE + EXPANSION * stored;
         if bytes.abs_diff(self.bytes) >= STEP {
-            self.bytes = bytes;
             let mut clock = self.residents.clock.lock();
+            clock.growth = clock.growth.saturating_add(bytes.saturating_sub(self.bytes));
+            self.bytes = bytes;
             clock.update(self.number, |resident| resident.bytes = bytes);
             clock.shrink(self.residents.limit());
         }
@@ -296,7 +366,7 @@ mod tests {
             self.stop_asked();
             let Some(admitted) = admitted else { return false };
             let (mut seat, asked) = (admitted.into_seat().unwrap(), self.asked.clone());
-            seat.set_stop(Box::new(move || asked.lock().push(key)));
+            seat.started(Box::new(move || asked.lock().push(key)));
             seat.used(0, is_busy);
             self.seats.insert(key, seat);
             self.stop_asked();
@@ -320,6 +390,16 @@ mod tests {
         assert!(
             [0, 7, 999].iter().all(|key| host.seats.contains_key(key)) && host.seats.len() >= 45
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn admitted_entity_is_not_loaded_once_another_has_filled_the_memory() {
+        let residents = Arc::new(Residents::default());
+        residents.set_limit(128 << 20);
+        let [mut first, mut second] = [residents.seat(), residents.seat()];
+        assert!(first.begin_load_with(|| None).await);
+        first.used(900_000, true);
+        assert!(!second.begin_load_with(|| Some(90)).await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -17,6 +17,7 @@ use crate::forms::record::{Names, Owner, Record, decode, encode, read, set};
 use crate::forms::schema::{Schema, Schemas};
 use crate::forms::stored_state::{Readable, StoredState};
 use crate::forms::task::entry_name;
+use crate::node::passivation::Seat;
 use crate::storage::commit::commit;
 use crate::storage::constraints::Constraints;
 use crate::storage::entity_store::EntityStore;
@@ -90,16 +91,20 @@ pub(crate) enum Opening {
     Elsewhere(SocketAddr),
     /// This node cannot read the stored entity, for this reason. It has this epoch.
     Unreadable(String, u64),
+    /// This node lacks the memory for the state, and must release the entity. It has this epoch.
+    NoRoom(u64),
 }
 
 impl EntityStore {
-    /// Makes this node the owner of an entity, unless the current owner may still be running it.
+    /// Makes this node the owner of an entity, unless the current owner may still be running it. Without a
+    /// `seat`, it does not wait for memory.
     pub(crate) async fn open(
         &self,
         names: Names,
         lease: &Lease,
         takeover: Takeover,
         readable: &Readable,
+        seat: Option<&mut Seat>,
     ) -> Result<Opening, StorageError> {
         self.note_serving(&lease.id).await?;
         let (kind, key) = crate::forms::post::entity_of(&names.record);
@@ -161,6 +166,11 @@ impl EntityStore {
             self.removed.lock().remove(&names.removed());
         };
         // From here on, no other node can write the record or the snapshot, except by making a deferred creation fail.
+        if let Some(seat) = seat.filter(|_| record.before > 0 || record.archives > 0)
+            && !seat.begin_load().await
+        {
+            return Ok(Opening::NoRoom(record.epoch));
+        }
         let batches = async {
             match self.now_ms() {
                 now_ms if now_ms > record.batches_until_ms => Ok(Vec::new()),
@@ -521,6 +531,7 @@ mod tests {
             Opening::Opened(opened) => *opened,
             Opening::Elsewhere(address) => panic!("it is at {address}"),
             Opening::Unreadable(why, _) => panic!("{why}"),
+            Opening::NoRoom(_) => panic!("no room"),
         }
     }
 
@@ -546,7 +557,7 @@ mod tests {
         // Leases missing from the store count as expired.
         let mut first = opened(
             entity_store
-                .open(names.clone(), &lease("1"), Takeover::Immediate, &readable(0))
+                .open(names.clone(), &lease("1"), Takeover::Immediate, &readable(0), None)
                 .await
                 .unwrap(),
         )
@@ -559,7 +570,7 @@ mod tests {
 
         let second = opened(
             entity_store
-                .open(names.clone(), &lease("2"), Takeover::Immediate, &readable(0))
+                .open(names.clone(), &lease("2"), Takeover::Immediate, &readable(0), None)
                 .await
                 .unwrap(),
         );
@@ -584,7 +595,7 @@ mod tests {
             Vec::from_iter((0..u32::MAX).map(|it| it.to_string()).filter(is_in_group).take(3));
         let open = async |key: &str| {
             let opening = store
-                .open(Names::new("cart", key), &lease("1"), Takeover::Immediate, &readable(0))
+                .open(Names::new("cart", key), &lease("1"), Takeover::Immediate, &readable(0), None)
                 .await;
             Position::start(opened(opening.unwrap()).journal.record().generation)
         };
@@ -627,8 +638,9 @@ mod tests {
         assert!(storage.commit(vec![earlier]).await.unwrap());
         let open = async |lease_id: &str, version| {
             let (lease, readable) = (lease(lease_id), readable(version));
-            let opening =
-                entity_store.open(names.clone(), &lease, Takeover::Immediate, &readable).await;
+            let opening = entity_store
+                .open(names.clone(), &lease, Takeover::Immediate, &readable, None)
+                .await;
             opening.unwrap()
         };
 

@@ -1,6 +1,17 @@
 //! Makes the allocator of glibc return freed memory to the kernel. By default, it keeps megabytes for each thread,
 //! which count against the host's limit.
 
+/// Memory limit in bytes below which the memory that glibc keeps for the cache of a file matters.
+const SMALL_LIMIT: usize = 1 << 30;
+
+/// Called before a file with entities is opened. Several threads fill its cache in turn, and glibc keeps reusing the
+/// memory that each of them once had, so a later [`release_free_memory`] would not last.
+pub(crate) fn prepare_for_file() {
+    if entities::__private::memory_limit() < SMALL_LIMIT {
+        release_free_memory();
+    }
+}
+
 /// Returns the memory that is free now. From then on, large blocks are returned as soon as they are freed.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "the standard library has no settings for the allocator")]

@@ -347,6 +347,7 @@ async fn state<A: Entity>(store: Store, key: String) -> Outcome {
     let kind = A::KIND;
     let mut expected = Expected::new(kind, Method::new("state", ""), &|| 0);
     expected.admit().await?;
+    let reservation = store.reserve_read().await;
     let state = match store.read::<A>(&key).await {
         Ok(Some(state)) => values::write_json(&state).map_err(|error| {
             Failure::internal(format!("{kind}/{key} cannot be written as JSON: {error}"))
@@ -358,5 +359,6 @@ async fn state<A: Entity>(store: Store, key: String) -> Outcome {
         Err(error @ CheckError::Storage(_)) => Err(Failure::unavailable(error)),
         Err(error) => Err(Failure::internal(error.to_string())),
     }?;
+    reservation.finish(state.len());
     expected.arrived(&|| state.len()).map(|()| state)
 }

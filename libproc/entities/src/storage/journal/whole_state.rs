@@ -36,6 +36,17 @@ impl Journal {
         self.whole.current.get_or_insert_with(|| encode().into()).clone()
     }
 
+    /// Frees the encoded state, so that the next method that can change the state encodes it again.
+    pub(crate) fn forget_current_state(&mut self) {
+        self.whole.current = None;
+    }
+
+    /// Returns the size of the stored snapshot in bytes.
+    #[inline]
+    pub(crate) fn snapshot_bytes(&self) -> usize {
+        self.stored.sizes.snapshot
+    }
+
     /// Stores this state with the next write, in place of all events so far.
     pub(crate) fn replace_state(&mut self, encoded: Bytes) {
         self.whole.current = Some(encoded.clone());
