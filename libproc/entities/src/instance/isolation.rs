@@ -51,7 +51,7 @@ pub(crate) struct Isolation<A: Entity> {
     turn: Turn,
 }
 
-/// The turn of an entity to run methods, while the host has no room for the writes of all.
+/// The permission of an entity to run methods. It is needed while the host's memory for writes is in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
     NotRequested,
