@@ -1,6 +1,6 @@
-//! The program of the README: a hundred counters, placed wherever the cluster has room.
+//! A hundred counters, placed wherever the cluster has room.
 
-#![allow(missing_docs, unreachable_pub, reason = "as short as in the README")]
+#![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 
 use actors::prelude::*;
 

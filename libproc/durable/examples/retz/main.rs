@@ -7,7 +7,7 @@
 //! tepui actors deploy target/debug/examples/retz --tasks -p 8000        # jobs are tasks of the cluster
 //! ```
 //!
-//! Whoever can call `submit` can run any command as the user of the program.
+//! A caller of `submit` can run any command as the user of the program.
 #![allow(missing_docs, unreachable_pub, reason = "as a user writes it")]
 
 use durable::prelude::*;
