@@ -3,6 +3,7 @@
 use crate::{
     Action, Ballot, Entry, Member, Message, Position, Record, Replica, Space, Span, Violation,
     replica::{Effect, Role},
+    timing::transfer_time,
 };
 
 /// Reply of an acceptor in phase 1.
@@ -41,8 +42,11 @@ impl Replica {
             self.raise(ballot);
             self.wait_for_candidate();
             self.after.hold(Effect::Promised(ballot));
+        } else if self.now < self.promising_until {
+            return self.wait_for_candidate();
         }
         let Promise { commit, entries, damaged } = self.promise_from(first);
+        self.promising_until = self.now.plus(transfer_time(entries.iter().map(|(_, entry)| entry)));
         self.answer(from.node, Message::Promised { ballot, commit, entries, damaged });
     }
 

@@ -11,6 +11,7 @@ use crate::{
     Record, Replica, RequestId, Span,
     ranges::{Question, Ranges},
     replica::{Effect, Role},
+    timing::transfer_time,
 };
 
 /// Missing entries, and the requests for them.
@@ -30,6 +31,8 @@ pub(crate) struct CatchUp {
     pause: Option<Millis>,
     /// Number of unsuccessful requests, to select another peer.
     turn: u64,
+    /// No request expires before this time, because a reply as large as the last one may be on its way.
+    receiving_until: Millis,
 }
 
 /// Positions to be requested.
@@ -58,6 +61,7 @@ impl Default for CatchUp {
             stride: STRIDE_FIRST,
             pause: None,
             turn: 0,
+            receiving_until: Millis(0),
         }
     }
 }
@@ -66,7 +70,11 @@ impl CatchUp {
     pub(crate) fn deadline(&self) -> Millis {
         let other = self.other.as_ref().map(|question| question.until);
         let pause = self.pause.unwrap_or(Millis::NEVER);
-        self.ahead.deadline().min(other.unwrap_or(Millis::NEVER)).min(pause)
+        self.ahead
+            .deadline()
+            .min(other.unwrap_or(Millis::NEVER))
+            .max(self.receiving_until)
+            .min(pause)
     }
 
     /// Stops catching up when this replica becomes the leader, which learns from the votes it
@@ -87,11 +95,12 @@ impl Replica {
     }
 
     pub(crate) fn tick_catch_up(&mut self) {
-        let mut late = self.catch_up.ahead.expire(self.now);
         let now = self.now;
-        late |= self.catch_up.other.take_if(|question| now >= question.until).is_some();
-        if late {
-            self.try_another();
+        if now >= self.catch_up.receiving_until {
+            let other = self.catch_up.other.take_if(|question| now >= question.until);
+            if self.catch_up.ahead.expire(now) || other.is_some() {
+                self.try_another();
+            }
         }
         if self.catch_up.pause.is_some_and(|pause| self.now >= pause) {
             self.catch_up.pause = None;
@@ -205,6 +214,8 @@ impl Replica {
         commit: Position,
         leading: Option<Leading>,
     ) {
+        let until = self.now.plus(transfer_time(entries.iter()));
+        self.catch_up.receiving_until = self.catch_up.receiving_until.max(until);
         let Some(answered) = self.answered(from, request) else {
             return;
         };

@@ -25,7 +25,7 @@ use crate::{
     Replica,
     change::Changing,
     options::LEARNERS_MAX,
-    proposer::{Flight, Request},
+    proposer::{Flight, Request, Sent},
     reads::Waiting,
     replica::Role,
 };
@@ -60,8 +60,10 @@ pub(crate) struct Leader {
 pub(crate) struct Follower {
     /// Last heartbeat to which it replied.
     pub(crate) round: u64,
-    /// Time at which that heartbeat was sent.
-    contact: Millis,
+    /// Time at which that heartbeat was sent, or a later one if the follower has accepted entries since.
+    pub(crate) contact: Millis,
+    /// The last time that entries were sent to it again.
+    pub(crate) resent: Sent,
     /// Last position up to which it has durably stored all entries.
     pub(crate) commit: Position,
 }

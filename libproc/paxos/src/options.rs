@@ -16,7 +16,7 @@ pub struct Options {
     /// Maximum random addition to `election_ms`, so that not all followers become candidates at
     /// once.
     pub jitter_ms: Millis,
-    /// Time after which an unconfirmed entry or request is sent again.
+    /// Minimum time after which an unconfirmed entry or request is sent again.
     pub resend_ms: Millis,
     /// Maximum number of entries that are proposed but not chosen yet.
     pub window: u64,

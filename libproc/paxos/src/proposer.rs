@@ -1,16 +1,31 @@
 //! The proposer: keeps a window of proposed entries, which are chosen in order.
+//!
+//! On a slow link, entries can take longer than any timeout, and further copies would congest it. So an entry is only
+//! sent again after its receiver has replied to a later heartbeat.
 
 use crate::{
-    Action, Append, Ballot, Config, Entry, Failure, Member, Message, Millis, Output, Position,
-    Replica, Ticket, replica::Role,
+    Action, Append, Ballot, Config, Entry, Failure, Member, Message, Millis, NodeId, Output,
+    Position, Replica, Ticket, replica::Role,
 };
+
+/// Maximum size in bytes of the entries in one message, unless there is only one. Heartbeats wait behind entries, so
+/// each message and its reply must show in time that their senders are alive.
+const MESSAGE_BYTES: usize = 256 << 10;
+
+/// The moment at which entries were sent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub(crate) struct Sent {
+    at: Millis,
+    /// The last heartbeat before them.
+    round: u64,
+}
 
 /// A proposed entry that is not chosen yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Flight {
     votes: u32,
     pub(crate) ticket: Option<Ticket>,
-    sent: Millis,
+    sent: Sent,
 }
 
 /// A request waiting for the window.
@@ -95,10 +110,11 @@ impl Replica {
             return;
         };
         let (ballot, first) = (leader.ballot, leader.next);
+        let sent = Sent { at: self.now, round: leader.round };
         let mut actions = Vec::with_capacity(batch.len());
         for (action, ticket) in batch {
             leader.bytes += action.weight();
-            leader.flights.push_back(Flight { votes: 0, ticket, sent: self.now });
+            leader.flights.push_back(Flight { votes: 0, ticket, sent });
             leader.next = leader.next.next();
             actions.push(action);
         }
@@ -107,10 +123,28 @@ impl Replica {
             self.accept_one(position, Entry { ballot, action: action.clone() });
         }
         self.vote_myself(ballot, first, last);
-        let commit = self.commit;
         for node in self.others() {
-            let actions = actions.clone();
-            self.send(node, Message::Accept { ballot, first, actions, commit });
+            self.send_accepts(node, ballot, first, &actions);
+        }
+    }
+
+    fn send_accepts(
+        &mut self,
+        to: NodeId,
+        ballot: Ballot,
+        mut first: Position,
+        mut rest: &[Action],
+    ) {
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take_while(|action| {
+                bytes += action.weight();
+                bytes <= MESSAGE_BYTES
+            });
+            let count = fitting.count().max(1);
+            let (actions, commit) = (rest[..count].to_vec(), self.commit);
+            self.send(to, Message::Accept { ballot, first, actions, commit });
+            (first, rest) = (first.plus(count as u64), &rest[count..]);
         }
     }
 
@@ -133,6 +167,11 @@ impl Replica {
         };
         if leader.ballot != ballot {
             return;
+        }
+        if let Some(follower) = leader.followers.get_mut(&member) {
+            // The follower may have received its last message up to one heartbeat interval ago.
+            follower.contact =
+                follower.contact.max(self.now.since(self.setup.options.heartbeat_ms));
         }
         let start = self.commit.next();
         let skip = usize::try_from(first.since(start)).unwrap_or(usize::MAX);
@@ -193,30 +232,29 @@ impl Replica {
             if *member == self.me {
                 continue;
             }
-            let Some((ballot, first, actions)) = self.unaccepted(index) else {
+            let Some((ballot, first, actions)) = self.unaccepted(member, index) else {
                 continue;
             };
-            let commit = self.commit;
-            self.send(member.node, Message::Accept { ballot, first, actions, commit });
-        }
-        let Role::Leading(leader) = &mut self.role else {
-            return;
-        };
-        for flight in &mut leader.flights {
-            if self.now.since(flight.sent) >= self.setup.options.resend_ms {
-                flight.sent = self.now;
+            self.send_accepts(member.node, ballot, first, &actions);
+            if let Role::Leading(leader) = &mut self.role
+                && let Some(follower) = leader.followers.get_mut(member)
+            {
+                follower.resent = Sent { at: self.now, round: leader.round };
             }
         }
     }
 
     /// Returns the first consecutive entries that the member at `index` has not accepted in time.
-    fn unaccepted(&self, index: usize) -> Option<(Ballot, Position, Vec<Action>)> {
+    fn unaccepted(&self, member: &Member, index: usize) -> Option<(Ballot, Position, Vec<Action>)> {
         let Role::Leading(leader) = &self.role else {
             return None;
         };
+        let follower = leader.followers.get(member)?;
         let late = |flight: &Flight| {
+            let sent = flight.sent.max(follower.resent);
             flight.votes & (1 << index) == 0
-                && self.now.since(flight.sent) >= self.setup.options.resend_ms
+                && follower.round > sent.round
+                && self.now.since(sent.at) >= self.setup.options.resend_ms
         };
         let skip = leader.flights.iter().position(late)?;
         let first = self.commit.next().plus(skip as u64);

@@ -64,6 +64,8 @@ pub struct Replica {
     pub(crate) role: Role,
     /// Time of the last message from a leader.
     pub(crate) heard: Millis,
+    /// The last promise is not repeated before this time, because it may still be on its way.
+    pub(crate) promising_until: Millis,
     /// Highest ballot heard of. The next ballot of this replica must be higher.
     pub(crate) highest_ballot_seen: Ballot,
     pub(crate) catch_up: CatchUp,
@@ -139,6 +141,7 @@ impl Replica {
             space: Space::Available,
             role: Role::Follower { leader: None, election_at: None },
             heard: now,
+            promising_until: now,
             highest_ballot_seen: Ballot::ZERO,
             catch_up: CatchUp::default(),
             recovery: Recovery::default(),

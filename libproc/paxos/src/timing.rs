@@ -1,11 +1,18 @@
 //! Tells slow replicas from failed ones. Only timeouts depend on this, so it cannot affect safety.
 
-use crate::{Ballot, Millis};
+use crate::{Ballot, Entry, Millis};
 
 /// Maximum number of times that the timeout of a leader is doubled.
 const DOUBLINGS_MAX: u64 = 3;
 /// Time after which one doubling is reverted.
 const DOUBLED_FOR: Millis = Millis(60_000);
+/// Bandwidth that is assumed for a slow link: 8 Mbit/s.
+const SLOW_BYTES_PER_MS: usize = 1_000;
+
+/// Returns the time that a slow link needs for these entries.
+pub(crate) fn transfer_time<'a>(entries: impl Iterator<Item = &'a Entry>) -> Millis {
+    Millis((entries.map(|entry| entry.action.weight()).sum::<usize>() / SLOW_BYTES_PER_MS) as u64)
+}
 
 /// Measures the time for which a replica has been running. A replica that gets no CPU time cannot
 /// receive messages, so such a pause is no evidence that other replicas have failed.

@@ -95,24 +95,11 @@ fn run(cluster: &mut Cluster, limits: [Limits; 3], seed: u64) -> Progress {
     progress
 }
 
-/// Returns three replicas, of which the first leads.
-fn started() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.pass(3_000);
-    cluster.step(1, Input::Campaign);
-    cluster.settle();
-    assert_eq!(cluster.leader(), 1);
-    for node in 1..=3 {
-        cluster.take(node);
-    }
-    cluster
-}
-
 #[test]
 fn replicas_with_slow_disks_replace_a_failed_leader() {
     for flushes in [[0, 1_000, 1_000], [0, 3_000, 3_000], [0, 10, 3_000], [0, 3_000, 1_000]] {
         for seed in 1..=5 {
-            let mut cluster = started();
+            let mut cluster = Cluster::led_by_first();
             cluster.stop(1);
             let progress = run(&mut cluster, flushes.map(|flush| Limits { flush, pause: 0 }), seed);
             assert!(
@@ -128,7 +115,7 @@ fn replicas_with_little_cpu_time_make_progress() {
     for pauses in [[500; 3], [1_000; 3], [2_000; 3], [0, 1_000, 1_000], [0, 0, 2_000]] {
         for seed in 1..=5 {
             let limits = pauses.map(|pause| Limits { flush: 0, pause });
-            let progress = run(&mut started(), limits, seed);
+            let progress = run(&mut Cluster::led_by_first(), limits, seed);
             assert!(
                 progress.writes >= 20 && progress.elections <= 6,
                 "{pauses:?}, seed {seed}: {progress:?}"
@@ -140,7 +127,7 @@ fn replicas_with_little_cpu_time_make_progress() {
 #[test]
 fn failover_is_fast_as_soon_as_the_limits_have_ended() {
     for seed in 1..=5 {
-        let mut cluster = started();
+        let mut cluster = Cluster::led_by_first();
         run(&mut cluster, [Limits { flush: 1_000, pause: 2_000 }; 3], seed);
         let Options { election_ms, jitter_ms, .. } = cluster.options;
         let failover = election_ms.0 + jitter_ms.0;

@@ -33,6 +33,19 @@ impl Cluster {
         Self::with(count, Quorums::Majority, Options::default())
     }
 
+    /// Returns three replicas, of which the first leads.
+    pub(crate) fn led_by_first() -> Cluster {
+        let mut cluster = Cluster::new(3);
+        cluster.pass(3_000);
+        cluster.step(1, Input::Campaign);
+        cluster.settle();
+        assert_eq!(cluster.leader(), 1);
+        for node in 1..=3 {
+            cluster.take(node);
+        }
+        cluster
+    }
+
     pub(crate) fn with(count: u64, quorums: Quorums, options: Options) -> Self {
         let mut cluster = Self {
             now: Millis(0),
@@ -111,15 +124,21 @@ impl Cluster {
             match output {
                 Output::Persist(number, record) => node.unwritten.push((number, record)),
                 Output::Send(envelope) => self.wire.push_back(envelope),
-                Output::Load { to, request, span, .. } => {
+                Output::Load { to, request, span, bytes } => {
                     let mut found = BTreeMap::new();
                     for record in node.disk.iter().chain(node.unwritten.iter().map(|(_, r)| r)) {
                         if let Record::Accepted { position, entry } = record {
                             found.insert(*position, entry.clone());
                         }
                     }
+                    let mut loaded = 0;
                     let entries: Vec<Entry> = (span.first.0..=span.last.0)
                         .map_while(|position| found.get(&Position(position)).cloned())
+                        .take_while(|entry| {
+                            let has_room = loaded < bytes;
+                            loaded += entry.action.weight();
+                            has_room
+                        })
                         .collect();
                     loads.push(Input::Loaded { to, request, first: span.first, entries });
                 }
@@ -136,6 +155,18 @@ impl Cluster {
         }
     }
 
+    /// Makes the records of a replica durable. Returns false if there were none.
+    pub(crate) fn flush(&mut self, id: NodeId) -> bool {
+        let node = self.nodes.get_mut(&id).expect("it runs");
+        let Some((last, _)) = node.unwritten.last() else {
+            return false;
+        };
+        let last = *last;
+        node.disk.extend(node.unwritten.drain(..).map(|(_, record)| record));
+        self.step(id.0, Input::Persisted(last));
+        true
+    }
+
     /// Makes all records durable and delivers all messages, until nothing changes.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100_000 {
@@ -143,14 +174,7 @@ impl Cluster {
             ids.retain(|id| !self.stalled.contains(id));
             let mut still = true;
             for id in ids {
-                let node = self.nodes.get_mut(&id).expect("it runs");
-                let Some((last, _)) = node.unwritten.last() else {
-                    continue;
-                };
-                let last = *last;
-                node.disk.extend(node.unwritten.drain(..).map(|(_, record)| record));
-                self.step(id.0, Input::Persisted(last));
-                still = false;
+                still &= !self.flush(id);
             }
             if let Some(envelope) = self.wire.pop_front() {
                 still = false;
