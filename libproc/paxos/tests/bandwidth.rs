@@ -57,7 +57,7 @@ impl Network {
             for ((_, to), queue) in own {
                 let mut room = share;
                 while queue.front().is_some_and(|(unsent, _)| *unsent <= room) {
-                    let (unsent, envelope) = queue.pop_front().unwrap();
+                    let (unsent, envelope) = queue.pop_front().expect("it has a front");
                     room -= unsent;
                     cluster.step(to.0, Input::Receive(envelope));
                 }
