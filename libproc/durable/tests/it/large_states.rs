@@ -18,6 +18,9 @@ const COUNT: usize = 100;
 const MEMORY: u64 = 16 << 20;
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Number of states that `Document::fill` has created, and whose callers have no reply yet.
+static UNSTORED: AtomicUsize = AtomicUsize::new(0);
+
 #[derive(Default, Serialize, Deserialize)]
 struct Document {
     edits: u32,
@@ -30,6 +33,15 @@ impl Document {
         self.text = "x".repeat(STATE);
         self.edits += 1;
         self.edits
+    }
+
+    pub fn touch(&mut self) {
+        self.edits += 1;
+    }
+
+    pub fn fill(&mut self) {
+        self.text = "x".repeat(900_000);
+        UNSTORED.fetch_add(1, Relaxed);
     }
 
     pub fn edit_later(&self, cx: &Cx<Self>) {
@@ -54,6 +66,8 @@ type Outcome<T> = BoxFuture<'static, Result<T, StorageError>>;
 #[derive(Debug, Clone, Default)]
 struct Slow {
     memory: MemoryStorage,
+    /// Further delay of each write, whatever its size.
+    latency: Duration,
     current: Arc<AtomicUsize>,
     peak: Arc<AtomicUsize>,
 }
@@ -89,6 +103,7 @@ impl Storage for Slow {
     fn commit(&self, changes: Vec<Change>) -> Outcome<bool> {
         let slow = self.clone();
         async move {
+            sleep(slow.latency).await;
             slow.transfer(changes.iter().map(Change::size).sum()).await;
             slow.memory.commit(changes).await
         }
@@ -96,17 +111,23 @@ impl Storage for Slow {
     }
 }
 
+/// Starts a host with this many bytes of memory, in simulated time.
+async fn host(storage: &Slow, memory: u64) -> (Node, Store, durable::Client) {
+    pause();
+    // Hosts follow the later clock, which on a busy machine would be the real one.
+    advance(3600 * SECOND).await;
+    let node = Node::builder().workers(1).seeds([]).bind("127.0.0.1:0").await.unwrap();
+    let store = Store::with(&node, storage.clone()).memory(memory);
+    let client = App::new("editor").entity::<Document>().host(&node, &store).unwrap();
+    store.ready().await;
+    (node, store, client)
+}
+
 /// Creates all documents at once, and edits them by calls, by posts and by timers. Subscribers keep them loaded.
 fn edit_together(has_subscribers: bool) {
     let tested = libproc::run_alone(async {
-        pause();
-        // Hosts follow the later clock, which on a busy machine would be the real one.
-        advance(3600 * SECOND).await;
-        let node = Node::builder().workers(1).seeds([]).bind("127.0.0.1:0").await.unwrap();
         let storage = Slow::default();
-        let store = Store::with(&node, storage.clone()).memory(MEMORY);
-        let client = App::new("editor").entity::<Document>().host(&node, &store).unwrap();
-        store.ready().await;
+        let (_node, _store, client) = host(&storage, MEMORY).await;
         let documents = || (0..COUNT).map(|key| client.get::<Document>(key.to_string()));
         let mut subscriptions = Vec::new();
         try_join_all(documents().map(async |it| it.edit().await)).await.unwrap();
@@ -133,4 +154,29 @@ fn loaded_entities_take_turns_to_write() {
 #[test]
 fn unloaded_entities_take_turns_to_load_and_write() {
     edit_together(false);
+}
+
+/// Fills small documents at once, and returns the highest number of states that were created but not stored yet.
+fn most_unstored_states(is_writing_already: bool) -> usize {
+    let tested = libproc::run_alone(async {
+        let storage = Slow { latency: SECOND / 10, ..Slow::default() };
+        let (_node, _store, client) = host(&storage, 128 << 20).await;
+        let documents = || (0..40).map(|key| client.get::<Document>(key.to_string()));
+        try_join_all(documents().map(async |it| it.touch().await)).await.unwrap();
+        let touches = documents().filter(|_| is_writing_already).map(async |it| it.touch().await);
+        let fills = documents().map(async |it| {
+            sleep(SECOND / 20).await;
+            it.fill().await.map(|()| UNSTORED.fetch_sub(1, Relaxed))
+        });
+        let (_, counts) = tokio::try_join!(try_join_all(touches), try_join_all(fills)).unwrap();
+        Ok(counts.into_iter().max().unwrap())
+    });
+    tested.unwrap()
+}
+
+#[test]
+fn small_entities_take_turns_to_grow() {
+    // Five states fit, and five more can be created before the replies for the first ones arrive.
+    let counts = [false, true].map(most_unstored_states);
+    assert!(counts.iter().all(|it| (5..=10).contains(it)), "{counts:?}");
 }

@@ -148,8 +148,8 @@ impl<A: Entity> Inner<A> {
         }
         *self.turn() = Turn::Awaited;
         let writes = self.site.store().residents.writes.clone();
-        ctx.defer_movable(writes.reserve(), |shell, reservation, ctx| {
-            drop(reservation); // a slow method must not delay other entities, and its write is counted anyway
+        ctx.defer_movable(writes.turn(), |shell, turn, ctx| {
+            drop(turn); // a slow method must not delay the entities of other threads
             *shell.inner.turn() = Turn::Granted;
             shell.run_isolated(ctx);
             *shell.inner.turn() = Turn::NotRequested;

@@ -30,6 +30,7 @@ use crate::instance::timers::due::Schedule;
 use crate::instance::transaction::Returned;
 use crate::instance::waits::memory_timers::Running;
 use crate::instance::waits::open_posts::WorkToken;
+use crate::node::copies::Reservation;
 use crate::node::meters::Meter;
 use crate::node::passivation::Seat;
 use crate::storage::journal::Journal;
@@ -66,6 +67,8 @@ pub(crate) struct Inner<A: Entity> {
     pub(crate) schedule: Schedule<A>,
     /// `None`: no constraints can apply, the previous instance had no refusal, and no work has awaited the lease.
     pub(crate) isolation: Option<Box<Isolation<A>>>,
+    /// Counts the memory of the changes that wait for the write in progress. `None`: they are small.
+    pub(crate) unwritten: Option<Reservation>,
     /// `None`: this instance has had neither subscribers nor disconnect posts.
     pub(crate) subscribers: Option<Box<Subscribers>>,
 }
@@ -141,6 +144,7 @@ impl<A: Entity> Shell<A> {
                 inbox: Inbox::default(),
                 schedule: Schedule::new(),
                 isolation: Isolation::new(constraints, was_refused),
+                unwritten: None,
                 subscribers: None,
             },
         }

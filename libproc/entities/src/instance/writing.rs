@@ -26,6 +26,9 @@ use crate::storage::timer_index::earlier;
 
 /// Size in bytes from which a host that lacks memory does not keep the encoded form of a state between methods.
 const LARGE_STATE: usize = 4 << 10;
+/// Size in bytes from which changes count as a write while they wait for the previous one. The estimated memory of
+/// each entity includes smaller ones.
+const COUNTED_MIN: usize = 2 << 10;
 /// Time that a write may take before the entity stops. Pending asks then fail.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum number of replies and messages that are held back. If it is exceeded, the entity stops.
@@ -162,6 +165,9 @@ impl<A: Entity> Shell<A> {
                 }
             });
         }
+        let bytes = self.inner.journal.next_write_bytes();
+        self.inner.unwritten =
+            (bytes >= COUNTED_MIN).then(|| self.inner.site.store().residents.writes.count(bytes));
         if self.inner.backlog.held_count() > HELD_MAX {
             ctx.fail("the store is too slow: too many replies are waiting for events to be stored");
         }

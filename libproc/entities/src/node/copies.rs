@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
 
 use crate::node::reply_sizes::ReplySizes;
 
@@ -18,7 +18,7 @@ pub(crate) struct Copies {
     limit: AtomicUsize,
     bytes: AtomicUsize,
     /// Locked by the first waiter. The others get it in the order of their arrival.
-    queue: Mutex<()>,
+    queue: Arc<Mutex<()>>,
     freed: Notify,
     /// The sizes of the states that were recently read.
     sizes: ReplySizes,
@@ -61,12 +61,18 @@ impl Copies {
         Reservation { copies: self.clone(), bytes }
     }
 
-    /// Waits for the turn of a copy whose size is not known yet.
-    pub(crate) async fn reserve(self: Arc<Self>) -> Reservation {
-        let _first = self.queue.lock().await;
+    /// Waits until there is room. Later waiters continue only when the result is dropped.
+    pub(crate) async fn turn(self: Arc<Self>) -> OwnedMutexGuard<()> {
+        let first = self.queue.clone().lock_owned().await;
         while self.is_full() {
             self.freed.notified().await;
         }
+        first
+    }
+
+    /// Waits for the turn of a read, and counts its predicted size.
+    pub(crate) async fn reserve(self: Arc<Self>) -> Reservation {
+        let _turn = self.clone().turn().await;
         self.count(self.sizes.bytes().max(UNREAD))
     }
 }

@@ -520,6 +520,7 @@ impl Journal {
     pub(crate) fn append(&mut self, event: Vec<u8>) {
         self.whole.current = None;
         self.bytes += event.len();
+        self.unwritten_bytes += event.len();
         self.record.events.push(ByteBuf::from(event));
         self.length += 1;
     }

@@ -47,6 +47,13 @@ impl Journal {
         self.stored.sizes.snapshot
     }
 
+    /// Returns the size of the state, posts, events and work that wait for the write in progress, in bytes.
+    #[inline]
+    pub(crate) fn next_write_bytes(&self) -> usize {
+        let state = self.whole.unwritten.as_ref().map_or(0, |state| state.encoded.len());
+        if self.is_writing { state + self.unwritten_bytes } else { 0 }
+    }
+
     /// Stores this state with the next write, in place of all events so far.
     pub(crate) fn replace_state(&mut self, encoded: Bytes) {
         self.whole.current = Some(encoded.clone());
