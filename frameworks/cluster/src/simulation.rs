@@ -3,10 +3,11 @@
 use std::future::{Future, pending};
 use std::time::Duration;
 
-use api::master::GetAgents;
+use api::master::{GetAgents, GetTasks, TaskSelection};
 use election::Ensemble;
 use libproc::sim::{History, Simulation, World, history, turmoil};
 use libproc::{ExitReason, Node, Pid, Upid};
+use types::{AgentId, Resources, TaskState};
 
 use crate::cluster::Cluster;
 use crate::hosts::{Shape, Way, host_port, replica, start_agent};
@@ -154,11 +155,34 @@ async fn watch_books(cluster: Cluster) {
                 let (host, total) = (&agent.hostname, &agent.total);
                 cluster.violation(format!("{host} has {total}, not {configured}"));
             }
-            if !agent.total.contains(&promised) {
+            let unreserved = promised.clone() - &promised.held();
+            if !agent.total.contains(&unreserved)
+                || !agent.total.contains(&promised)
+                    && !awaits_lost_tasks(&cluster, &agent.agent_id).await
+            {
                 let (host, total) = (agent.hostname, agent.total);
                 let what = format!("{host} has {total}, but {promised} is used or offered");
                 cluster.violation(what);
             }
         }
     }
+}
+
+/// Returns true if an agent is overcommitted only by the reservations of tasks that have not started.
+///
+/// A broken connection can lose a reservation together with the launch of its task. When the agent reregisters, the
+/// master counts that task until the agent has reported it as dropped.
+async fn awaits_lost_tasks(cluster: &Cluster, id: &AgentId) -> bool {
+    let all = GetTasks { framework_id: None, ended: false, select: TaskSelection::default() };
+    let (Ok(tasks), Ok(agents)) = tokio::join!(biased; cluster.ask(all), cluster.ask(GetAgents {}))
+    else {
+        return false;
+    };
+    let staging = tasks
+        .iter()
+        .map(|it| &it.task)
+        .filter(|it| it.agent_id == *id && it.state == TaskState::Staging);
+    let unconfirmed = staging.fold(Resources::new(), |sum, task| sum + &task.resources.held());
+    let agent = agents.iter().find(|agent| agent.agent_id == *id);
+    agent.is_some_and(|it| it.total.contains(&(&it.used + &it.offered - &unconfirmed)))
 }
