@@ -296,6 +296,15 @@ fn entity_that_cannot_start_is_listed_until_it_can() {
         IS_BROKEN.set(true);
         assert!(mines.ask_within("a/b", Total {}, 3 * SECOND).await.is_err());
         world.sleep(4 * SECOND).await;
+        // A host repeats the start every ten seconds, and the entity is not listed during such an attempt.
+        let attempts = async || store.waiting(1).await.unwrap().first().map(|row| row.attempts);
+        let before = attempts().await;
+        let repeated = async {
+            while attempts().await <= before {
+                sleep(SECOND / 10).await;
+            }
+        };
+        tokio::time::timeout(25 * SECOND, repeated).await.expect("the start is repeated");
         let row = only_row(&store, "a/b", Work::Start, "").await;
         assert!(row.error.unwrap().contains("as planned"));
         IS_BROKEN.set(false);
