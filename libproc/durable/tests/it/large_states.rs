@@ -44,6 +44,14 @@ impl Document {
         UNSTORED.fetch_add(1, Relaxed);
     }
 
+    pub fn send(&self, cx: &Cx<Self>, to: String) {
+        cx.post::<Document>(to).receive("x".repeat(STATE));
+    }
+
+    fn receive(&mut self, text: String) {
+        self.edits += u32::from(text.len() == STATE);
+    }
+
     pub fn edit_later(&self, cx: &Cx<Self>) {
         cx.me().edit().after(5 * SECOND);
     }
@@ -68,15 +76,17 @@ struct Slow {
     memory: MemoryStorage,
     /// Further delay of each write, whatever its size.
     latency: Duration,
+    /// Further delay of each read of a large value.
+    read_latency: Duration,
     current: Arc<AtomicUsize>,
     peak: Arc<AtomicUsize>,
 }
 
 impl Slow {
-    async fn transfer(&self, bytes: usize) {
+    async fn transfer(&self, bytes: usize, delay: Duration) {
         if bytes >= STATE {
             self.peak.fetch_max(self.current.fetch_add(1, Relaxed) + 1, Relaxed);
-            sleep(SECOND / 50).await;
+            sleep(SECOND / 50 + delay).await;
             self.current.fetch_sub(1, Relaxed);
         }
     }
@@ -87,7 +97,8 @@ impl Storage for Slow {
         let (slow, entry) = (self.clone(), self.memory.get(name));
         Box::pin(async move {
             let entry = entry.await?;
-            slow.transfer(entry.as_ref().map_or(0, |entry| entry.value.len())).await;
+            slow.transfer(entry.as_ref().map_or(0, |entry| entry.value.len()), slow.read_latency)
+                .await;
             Ok(entry)
         })
     }
@@ -104,7 +115,7 @@ impl Storage for Slow {
         let slow = self.clone();
         async move {
             sleep(slow.latency).await;
-            slow.transfer(changes.iter().map(Change::size).sum()).await;
+            slow.transfer(changes.iter().map(Change::size).sum(), Duration::ZERO).await;
             slow.memory.commit(changes).await
         }
         .boxed()
@@ -179,4 +190,23 @@ fn small_entities_take_turns_to_grow() {
     // Five states fit, and five more can be created before the replies for the first ones arrive.
     let counts = [false, true].map(most_unstored_states);
     assert!(counts.iter().all(|it| (5..=10).contains(it)), "{counts:?}");
+}
+
+#[test]
+fn entities_take_turns_to_read_large_posts() {
+    let tested = libproc::run_alone(async {
+        let storage = Slow { read_latency: SECOND, ..Slow::default() };
+        let (_node, _store, client) = host(&storage, MEMORY).await;
+        let document = |key: usize| client.get::<Document>(key.to_string());
+        let sends = (0..COUNT).map(async |key| document(COUNT + key).send(key.to_string()).await);
+        try_join_all(sends).await.unwrap();
+        sleep(60 * SECOND).await;
+        for key in 0..COUNT {
+            assert_eq!(document(key).edit().await.unwrap(), 2);
+        }
+        Ok(storage.peak.load(Relaxed))
+    });
+    // Eight pages of unknown size are read while eight posts are written.
+    let peak = tested.unwrap();
+    assert!(peak <= 18, "{peak} posts were copied at once");
 }

@@ -148,7 +148,7 @@ impl<A: Entity> Inner<A> {
         }
         *self.turn() = Turn::Awaited;
         let writes = self.site.store().residents.writes.clone();
-        ctx.defer_movable(writes.turn(), |shell, turn, ctx| {
+        ctx.defer_movable(writes.turn(self.priority()), |shell, turn, ctx| {
             drop(turn); // a slow method must not delay the entities of other threads
             *shell.inner.turn() = Turn::Granted;
             shell.run_isolated(ctx);

@@ -18,13 +18,15 @@ use crate::forms::{json, post};
 use crate::instance::entity::Entity;
 use crate::instance::life;
 use crate::instance::shell::{Inner, Shell};
+use crate::node::copies::Priority;
 use crate::routing::{followers, router};
 use crate::storage::commit::{Verdict, decide, refusal};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Write;
 use crate::storage::timer_index::earlier;
 
-/// Size in bytes from which a host that lacks memory does not keep the encoded form of a state between methods.
+/// Size in bytes from which a host that lacks memory does not keep the encoded form of a state between methods, and
+/// lets its entity finish first.
 const LARGE_STATE: usize = 4 << 10;
 /// Size in bytes from which changes count as a write while they wait for the previous one. The estimated memory of
 /// each entity includes smaller ones.
@@ -70,6 +72,16 @@ impl<A: Entity> Inner<A> {
             return act(self, ctx);
         }
         self.backlog.hold(self.journal.length(), in_current_trace(Box::new(act)));
+    }
+
+    #[inline]
+    fn holds_scarce_memory(&self) -> bool {
+        self.journal.snapshot_bytes() >= LARGE_STATE && self.site.store().residents.is_crowded()
+    }
+
+    /// Returns the priority of the entity's reads and writes. It cannot be unloaded while it waits for one.
+    pub(crate) fn priority(&self) -> Priority {
+        if self.holds_scarce_memory() { Priority::High } else { Priority::Normal }
     }
 
     /// Adds the JSON copy of a state to the next write, if the kind has one.
@@ -173,9 +185,7 @@ impl<A: Entity> Shell<A> {
         }
         self.inner.check_invariants(ctx);
         if self.inner.journal.is_settled() {
-            if self.inner.journal.snapshot_bytes() >= LARGE_STATE
-                && self.inner.site.store().residents.is_crowded()
-            {
+            if self.inner.holds_scarce_memory() {
                 self.inner.journal.forget_current_state();
             }
             if self.inner.life.is_closing() {

@@ -1,4 +1,4 @@
-//! Limits the memory of the encoded copies of states, which exist while a state is read or written.
+//! Limits the memory of the encoded copies of states and posts, which exist while they are read or written.
 //!
 //! Only the host's own tasks may wait here, because a waiter that is not polled blocks all others.
 
@@ -10,18 +10,30 @@ use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
 use crate::node::reply_sizes::ReplySizes;
 
 /// Minimum size in bytes that is assumed for a state before it is read.
-const UNREAD: usize = 128 << 10;
+const UNREAD_STATE: usize = 128 << 10;
+/// The same for a page of posts. It is lower, because a busy host must read many small pages at once.
+const UNREAD_PAGE: usize = 32 << 10;
 
-/// The reads in progress of all entities of a host, or their writes.
+/// One kind of copies of all entities of a host: states that are being read, pages of posts, or writes.
 #[derive(Debug)]
 pub(crate) struct Copies {
     limit: AtomicUsize,
     bytes: AtomicUsize,
     /// Locked by the first waiter. The others get it in the order of their arrival.
     queue: Arc<Mutex<()>>,
+    /// Lets only one waiter of normal priority into `queue` at a time.
+    entrance: Mutex<()>,
     freed: Notify,
-    /// The sizes of the states that were recently read.
+    /// The sizes of the recent reads.
     sizes: ReplySizes,
+}
+
+/// The place of a waiter in the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Priority {
+    Normal,
+    /// Overtakes all normal waiters but the first.
+    High,
 }
 
 /// Counts the memory for a copy of a state, until it is dropped.
@@ -33,8 +45,8 @@ pub struct Reservation {
 
 impl Default for Copies {
     fn default() -> Copies {
-        let (bytes, queue, freed, sizes) = Default::default();
-        Copies { limit: usize::MAX.into(), bytes, queue, freed, sizes }
+        let (bytes, queue, entrance, freed, sizes) = Default::default();
+        Copies { limit: usize::MAX.into(), bytes, queue, entrance, freed, sizes }
     }
 }
 
@@ -52,7 +64,9 @@ impl Copies {
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
         self.bytes.load(SeqCst) > self.limit.load(SeqCst) / 2
-            && (self.is_full() || self.queue.try_lock().is_err())
+            && (self.is_full()
+                || self.queue.try_lock().is_err()
+                || self.entrance.try_lock().is_err())
     }
 
     /// Counts a copy that exists already.
@@ -62,7 +76,11 @@ impl Copies {
     }
 
     /// Waits until there is room. Later waiters continue only when the result is dropped.
-    pub(crate) async fn turn(self: Arc<Self>) -> OwnedMutexGuard<()> {
+    pub(crate) async fn turn(self: Arc<Self>, priority: Priority) -> OwnedMutexGuard<()> {
+        let _entered = match priority {
+            Priority::Normal => Some(self.entrance.lock().await),
+            Priority::High => None,
+        };
         let first = self.queue.clone().lock_owned().await;
         while self.is_full() {
             self.freed.notified().await;
@@ -70,10 +88,16 @@ impl Copies {
         first
     }
 
-    /// Waits for the turn of a read, and counts its predicted size.
+    /// Waits for the turn to read a state, and counts its predicted size.
     pub(crate) async fn reserve(self: Arc<Self>) -> Reservation {
-        let _turn = self.clone().turn().await;
-        self.count(self.sizes.bytes().max(UNREAD))
+        let _turn = self.clone().turn(Priority::Normal).await;
+        self.count(self.sizes.bytes().max(UNREAD_STATE))
+    }
+
+    /// Like [`reserve`](Copies::reserve), for a page of posts.
+    pub(crate) async fn reserve_page(self: Arc<Self>, priority: Priority) -> Reservation {
+        let _turn = self.clone().turn(priority).await;
+        self.count(self.sizes.bytes().max(UNREAD_PAGE))
     }
 }
 
@@ -81,6 +105,17 @@ impl Reservation {
     /// Ends the reservation for a read, and records the size of the state as a prediction for the next ones.
     pub fn finish(self, bytes: usize) {
         self.copies.sizes.record(bytes);
+    }
+
+    /// Replaces the predicted size by the real one.
+    pub(crate) fn corrected(self, bytes: usize) -> Reservation {
+        self.copies.sizes.record(bytes);
+        self.copies.count(bytes)
+    }
+
+    /// Ends a reservation that has its real size. The reads that have waited for it are predicted to be as large.
+    pub(crate) fn release(self) {
+        self.copies.sizes.record(self.bytes);
     }
 }
 
@@ -111,6 +146,22 @@ mod tests {
             let reads = std::iter::from_fn(|| copies.clone().reserve().now_or_never());
             assert_eq!(Vec::from_iter(reads).len(), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn high_priority_overtakes_all_waiters_but_the_first() {
+        let (copies, order) = (copies(), std::cell::RefCell::new(Vec::new()));
+        let write = copies.count(3 << 20);
+        let wait = async |number: u32, priority| {
+            let _turn = copies.clone().turn(priority).await;
+            order.borrow_mut().push(number);
+        };
+        let (normal, high) = (Priority::Normal, Priority::High);
+        futures_util::future::join4(wait(1, normal), wait(2, normal), wait(3, high), async {
+            drop(write)
+        })
+        .await;
+        assert_eq!(order.take(), [1, 3, 2]);
     }
 
     #[test]

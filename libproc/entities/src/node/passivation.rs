@@ -58,6 +58,7 @@ pub(crate) struct Residents {
     clock: Mutex<Clock>,
     starts: Semaphore,
     pub(crate) reads: Arc<Copies>,
+    pub(crate) pages: Arc<Copies>,
     pub(crate) writes: Arc<Copies>,
 }
 
@@ -153,6 +154,7 @@ impl Default for Residents {
             clock: Mutex::default(),
             starts: Semaphore::new(STARTS_MAX),
             reads: Arc::default(),
+            pages: Arc::default(),
             writes: Arc::default(),
         }
     }
@@ -176,6 +178,7 @@ impl Residents {
     pub(crate) fn set_limit(&self, bytes: usize) {
         let limit = self.limit.get_or_init(|| bytes);
         self.reads.set_limit(limit / MEMORY_PER_READ);
+        self.pages.set_limit(limit / MEMORY_PER_READ);
         self.writes.set_limit(limit / MEMORY_PER_WRITE);
     }
 

@@ -1,6 +1,7 @@
 //! The receiver's side of posts: reads the posts of an entity page by page, and handles them.
 
 mod counting;
+mod memory;
 mod outcomes;
 mod round;
 
@@ -8,7 +9,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
@@ -24,11 +24,10 @@ use crate::instance::origin::Origin;
 use crate::instance::posts::attempts::Attempt;
 use crate::instance::shell::{Inner, Shell};
 use crate::instance::waits::open_posts::{OpenPost, OpenPosts, WorkToken};
+use crate::node::copies::Reservation;
 use counting::Attempts;
 use round::{Action, Event, Round, Unexpected, Wait};
 
-/// Maximum number of posts that are read at once.
-const PAGE: usize = 64;
 /// Pause before the posts that timers wait for, or a shared outcome, are read again after a failure.
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -49,6 +48,8 @@ pub(crate) struct Inbox {
     round: Round,
     /// The rest of the current page.
     posts: VecDeque<Entry>,
+    /// `None`: the page does not wait for a write.
+    memory: Option<Reservation>,
     open: OpenPosts,
     /// Names of the posts that this version of the entity cannot decode, by sender. Later posts of these senders
     /// wait too.
@@ -117,6 +118,9 @@ impl Inbox {
 impl<A: Entity> Inner<A> {
     /// Called when the entity may have new posts.
     pub(crate) fn wake(&mut self, ctx: &mut Context<Shell<A>>) {
+        if self.site.store().residents.pages.is_busy() {
+            self.inbox.round.forget_stalls();
+        }
         self.advance_round(Event::Notified(Instant::now()), ctx);
     }
 
@@ -166,11 +170,8 @@ impl<A: Entity> Inner<A> {
             .then(|| post::name_of(post::OPERATOR, (A::KIND, self.site.key()), 0, 0));
         let senders: Vec<String> =
             orders.iter().chain([&end]).map(|name| post::sender_of(name).to_owned()).collect();
-        let storage = self.site.store().storage.clone();
-        let pages = async move {
-            try_join_all(senders.iter().map(|it| storage.bounded_page(it, "", PAGE))).await
-        };
-        ctx.defer_movable(pages, move |shell, pages, ctx| {
+        let pages = memory::read_first_pages(self.site.store().clone(), senders, self.priority());
+        ctx.defer_movable(pages, move |shell, (pages, memory), ctx| {
             let Ok(mut pages) = pages else {
                 ctx.after(RETRY, |shell, ctx| {
                     shell.inner.advance_round(Event::ReadOwnFailed, ctx);
@@ -184,7 +185,7 @@ impl<A: Entity> Inner<A> {
             let is_last = next.is_none_or(|last| last >= end);
             shell.inner.advance_round(Event::ReadOwn { is_last }, ctx);
             shell.inner.inbox.unblock(&posts);
-            shell.handle_page(posts, ctx);
+            shell.handle_page(posts, memory, ctx);
         });
     }
 
@@ -284,9 +285,8 @@ impl<A: Entity> Inner<A> {
     fn read_page(&mut self, after: String, ctx: &mut Context<Shell<A>>) {
         self.inbox.open.begin_page();
         let prefix = post::posts_to(A::KIND, self.site.key());
-        let storage = self.site.store().storage.clone();
-        let page = async move { storage.bounded_page(&prefix, &after, PAGE).await };
-        ctx.defer_movable(page, |shell, page, ctx| {
+        let page = memory::read_page(self.site.store().clone(), prefix, after, self.priority());
+        ctx.defer_movable(page, |shell, (page, memory), ctx| {
             let Page { entries: posts, next: last, .. } = page.unwrap_or_else(|error| {
                 tracing::debug!(upid = %ctx.upid(), %error, "cannot read posts, trying again later");
                 Page::default()
@@ -295,15 +295,16 @@ impl<A: Entity> Inner<A> {
             inbox.unblock(&posts);
             let is_blocked = last.as_ref().is_some_and(|last| inbox.is_blocked(last));
             shell.inner.advance_round(Event::Read { last, is_blocked }, ctx);
-            shell.handle_page(posts, ctx);
+            shell.handle_page(posts, memory, ctx);
         });
     }
 }
 
 impl<A: Entity> Shell<A> {
-    fn handle_page(&mut self, mut posts: Vec<Entry>, ctx: &mut Context<Self>) {
+    fn handle_page(&mut self, mut posts: Vec<Entry>, memory: Reservation, ctx: &mut Context<Self>) {
         let is_counted = !self.inner.is_ending() && self.inner.count_page(&mut posts);
         self.inner.inbox.posts = posts.into();
+        self.inner.inbox.memory = Some(memory);
         match is_counted {
             true => self.handle_posts_when_stored(ctx),
             false => self.handle_posts(ctx),
@@ -327,6 +328,7 @@ impl<A: Entity> Shell<A> {
 
     /// Handles the rest of the page. Called again after a post that later ones wait for.
     fn handle_posts(&mut self, ctx: &mut Context<Self>) {
+        let mut memory = self.inner.inbox.memory.take();
         self.inner.end_turn(ctx);
         while let Some(entry) = self.inner.inbox.posts.pop_front() {
             if self.inner.is_ending() {
@@ -342,11 +344,15 @@ impl<A: Entity> Shell<A> {
             }
             if self.inner.must_await_write(ctx) {
                 self.inner.inbox.posts.push_front(entry);
+                self.inner.inbox.count_memory(self.inner.site.store());
                 self.inner.advance_round(Event::Wait(Wait::Turn), ctx);
                 return self.inner.await_write(|shell, ctx| {
                     shell.inner.advance_round(Event::Resume(Wait::Turn), ctx);
                     shell.handle_posts(ctx);
                 });
+            }
+            if let Some(memory) = memory.take() {
+                memory.release();
             }
             if let Err(error) = self.handle_post(&entry, ctx) {
                 tracing::warn!(
@@ -377,6 +383,7 @@ impl<A: Entity> Shell<A> {
                 return;
             }
         }
+        drop(memory);
         let inbox = &self.inner.inbox;
         let is_blocked = inbox.round.awaited().is_some_and(|end| inbox.is_blocked(end));
         if self.inner.advance_round(Event::Handled { is_blocked }, ctx) {

@@ -170,6 +170,13 @@ impl Round {
         Ok(action)
     }
 
+    /// Called while reads wait for memory, because their delay does not show that a request was lost.
+    pub(super) fn forget_stalls(&mut self) {
+        if let Round::Active(Stage::Reading, plan) = self {
+            plan.stalls = None;
+        }
+    }
+
     /// Returns what the rest of the page waits for.
     pub(super) fn wait(&self) -> Option<Wait> {
         let Round::Active(Stage::Waiting(_, wait), _) = self else { return None };
