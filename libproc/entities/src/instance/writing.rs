@@ -25,8 +25,8 @@ use crate::storage::entity_store::EntityStore;
 use crate::storage::journal::Write;
 use crate::storage::timer_index::earlier;
 
-/// Size in bytes from which a host that lacks memory does not keep the encoded form of a state between methods, and
-/// lets its entity finish first.
+/// Minimum size of a large state, in bytes. While memory is short, the host drops the encoded form of such a state
+/// between methods, and gives the reads and writes of its entity a high priority.
 const LARGE_STATE: usize = 4 << 10;
 /// Size in bytes from which changes count as a write while they wait for the previous one. The estimated memory of
 /// each entity includes smaller ones.
