@@ -168,7 +168,11 @@ impl Replica {
         if leader.ballot != ballot {
             return;
         }
-        if let Some(follower) = leader.followers.get_mut(&member) {
+        // The age of this reply is unknown, so it could keep a leader that has been replaced. It therefore only counts
+        // as contact while heartbeats may wait behind many bytes.
+        if leader.bytes > MESSAGE_BYTES
+            && let Some(follower) = leader.followers.get_mut(&member)
+        {
             // The follower may have received its last message up to one heartbeat interval ago.
             follower.contact =
                 follower.contact.max(self.now.since(self.setup.options.heartbeat_ms));

@@ -117,3 +117,23 @@ fn leader_that_fails_during_a_burst_is_replaced() {
         network.expect_within(COUNT * 11 / 10, |it| it.replica(leader).commit() == last);
     }
 }
+
+#[test]
+fn late_replies_to_small_entries_do_not_prolong_leadership() {
+    let mut cluster = Cluster::led_by_first();
+    cluster.step(1, Input::Append(vec![Append { ticket: Ticket(1), data: DATA[..100].into() }]));
+    for envelope in std::mem::take(&mut cluster.wire) {
+        let follower = envelope.to;
+        cluster.step(follower.0, Input::Receive(envelope));
+        cluster.flush(follower);
+    }
+    let replies = std::mem::take(&mut cluster.wire);
+    assert!(replies.iter().any(|it| matches!(it.message, Message::Accepted { .. })));
+    cluster.cut.insert(NodeId(1));
+    cluster.pass(350);
+    for reply in replies {
+        cluster.step(1, Input::Receive(reply));
+    }
+    cluster.pass(cluster.options.election_ms.0 - 350);
+    assert_ne!(cluster.replica(1).leader(), Some(NodeId(1)));
+}
