@@ -20,6 +20,7 @@ use small_code::SortedSet;
 use tracing::span::EnteredSpan;
 use values::Purpose;
 
+use crate::methods::memory::allocator;
 use crate::methods::promise::Promise;
 use crate::methods::shared::{self, Shared};
 use crate::methods::subscription::Publishes;
@@ -262,6 +263,7 @@ impl Inner {
 
     /// Checks the effects of a successful method. `promise` is the one that it has returned, with its message.
     fn check(&mut self, mut promise: Option<(u128, &'static str)>) {
+        let mut posted_bytes = 0;
         for effect in self.effects.get_mut() {
             match effect {
                 Effect::Promise { id, message, .. } => match promise.take() {
@@ -275,10 +277,12 @@ impl Inner {
                     "`{}` waits for a disconnect, so it must be posted by a `#[subscription]`",
                     outgoing.message.name
                 ),
+                Effect::Send(outgoing) => posted_bytes += outgoing.message.body.len(),
                 Effect::Refuse(_) => return,
                 _ => {}
             }
         }
+        allocator::prepare_for_write(posted_bytes);
         assert!(
             promise.is_none(),
             "a method has returned the promise of an earlier one: each caller needs its own, from `cx.promise`"
@@ -415,9 +419,11 @@ impl<'a> Recipient<'a> {
     }
 
     fn message(&self, name: &'static str, body: Encoded) -> Message {
-        let body = body
+        let mut body = body
             .map_err(|error| self.effects.borrow_mut().push(Effect::Refuse(error)))
             .unwrap_or_default();
+        // Half of the buffer can be unused, and a method can hold thousands of them.
+        body.shrink_to(body.len() + 256);
         Message { kind: self.kind, key: self.key.clone(), name, body }
     }
 

@@ -1,13 +1,22 @@
 //! Makes the allocator of glibc return freed memory to the kernel. By default, it keeps megabytes for each thread,
 //! which count against the host's limit.
 
-/// Memory limit in bytes below which the memory that glibc keeps for the cache of a file matters.
+/// Memory limit in bytes below which the memory that glibc keeps matters.
 const SMALL_LIMIT: usize = 1 << 30;
+/// Minimum size of a large write, in bytes.
+const LARGE_WRITE: usize = 4 << 20;
 
 /// Called before a file with entities is opened. Several threads fill its cache in turn, and glibc keeps reusing the
 /// memory that each of them once had, so a later [`release_free_memory`] would not last.
 pub(crate) fn prepare_for_file() {
     if entities::__private::memory_limit() < SMALL_LIMIT {
+        release_free_memory();
+    }
+}
+
+/// Called before the posts of a method are stored. Each thread would otherwise keep the memory of its largest write.
+pub(crate) fn prepare_for_write(bytes: usize) {
+    if bytes >= LARGE_WRITE && entities::__private::memory_limit() < SMALL_LIMIT {
         release_free_memory();
     }
 }

@@ -21,7 +21,7 @@ use super::{
     ListNames, ListNamesAfter, Load, Measure, Measured, RejectReason, Request, Response, SERVER,
     SNAPSHOT_MAX, Serving, Step, Value,
 };
-use crate::forms::record::{decode, encode};
+use crate::forms::record::{decode, encode_with};
 use crate::routing::error::has_unknown_outcome;
 use crate::storage::loading::NotEmpty;
 
@@ -31,6 +31,8 @@ const LARGE_ANSWER: Duration = Duration::from_secs(30);
 const SNAPSHOT_ANSWER: Duration = Duration::from_secs(1800);
 /// Size of the values in a commit, in bytes, from which on it is sent in pieces.
 const LARGE: usize = 8 << 20;
+/// Bytes that an encoded [`Step`] needs at most beside its name and its value.
+const STEP_OVERHEAD: usize = 128;
 /// Maximum size of a commit that joins a batch, in bytes.
 const BATCHED_MAX: usize = 64 << 10;
 /// Maximum size of the other commits in flight, in bytes. Batches and renewals of the lease wait behind these at most.
@@ -100,7 +102,7 @@ impl Remote {
             None => None,
         };
         if bytes >= LARGE {
-            return self.commit_large(changes).await;
+            return self.commit_large(changes, bytes).await;
         }
         // Larger commits share the connection and the disk with others.
         let within = if bytes > BATCHED_MAX { PATIENCE } else { ANSWER };
@@ -380,8 +382,11 @@ impl Remote {
         Ok(Some(Value { version, value }.of(name)))
     }
 
-    async fn commit_large(self, changes: Vec<Step>) -> Result<bool, StorageError> {
-        let (node, changes) = (self.node.clone(), Bytes::from(encode(&changes)));
+    async fn commit_large(self, changes: Vec<Step>, bytes: usize) -> Result<bool, StorageError> {
+        // A buffer that grows would leave its smaller predecessors with the allocator.
+        let encoded = encode_with(bytes + changes.len() * STEP_OVERHEAD, &changes);
+        drop(changes);
+        let (node, changes) = (self.node.clone(), Bytes::from(encoded));
         let commit = || CommitLarge { changes: Parcel::new(&node, changes.clone()) };
         self.ask_within(LARGE_ANSWER, commit, true).await
     }
