@@ -60,7 +60,8 @@ pub(crate) struct Leader {
 pub(crate) struct Follower {
     /// Last heartbeat to which it replied.
     pub(crate) round: u64,
-    /// Time at which that heartbeat was sent, or a later one if the follower has accepted large entries since.
+    /// Time at which that heartbeat was sent, or a later time if the follower has since accepted entries while much
+    /// data was in flight.
     pub(crate) contact: Millis,
     /// The last time that entries were sent to it again.
     pub(crate) resent: Sent,

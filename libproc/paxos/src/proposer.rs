@@ -168,8 +168,8 @@ impl Replica {
         if leader.ballot != ballot {
             return;
         }
-        // The age of this reply is unknown, so it could keep a leader that has been replaced. It therefore only counts
-        // as contact while heartbeats may wait behind many bytes.
+        // The age of this reply is unknown, so counting it as contact could keep a replaced leader from stepping down.
+        // It only counts while enough data is in flight to delay heartbeats.
         if leader.bytes > MESSAGE_BYTES
             && let Some(follower) = leader.followers.get_mut(&member)
         {

@@ -422,7 +422,7 @@ impl<'a> Recipient<'a> {
         let mut body = body
             .map_err(|error| self.effects.borrow_mut().push(Effect::Refuse(error)))
             .unwrap_or_default();
-        // Half of the buffer can be unused, and a method can hold thousands of them.
+        // Encoding leaves up to half of the buffer unused, and a method can send thousands of posts.
         body.shrink_to(body.len() + 256);
         Message { kind: self.kind, key: self.key.clone(), name, body }
     }

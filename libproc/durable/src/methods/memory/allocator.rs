@@ -1,7 +1,7 @@
 //! Makes the allocator of glibc return freed memory to the kernel. By default, it keeps megabytes for each thread,
 //! which count against the host's limit.
 
-/// Memory limit in bytes below which the memory that glibc keeps matters.
+/// Hosts with a memory limit below this number of bytes return freed memory early.
 const SMALL_LIMIT: usize = 1 << 30;
 /// Minimum size of a large write, in bytes.
 const LARGE_WRITE: usize = 4 << 20;

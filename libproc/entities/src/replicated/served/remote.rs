@@ -31,7 +31,7 @@ const LARGE_ANSWER: Duration = Duration::from_secs(30);
 const SNAPSHOT_ANSWER: Duration = Duration::from_secs(1800);
 /// Size of the values in a commit, in bytes, from which on it is sent in pieces.
 const LARGE: usize = 8 << 20;
-/// Bytes that an encoded [`Step`] needs at most beside its name and its value.
+/// Estimated size of an encoded [`Step`] without its name and its value, in bytes.
 const STEP_OVERHEAD: usize = 128;
 /// Maximum size of a commit that joins a batch, in bytes.
 const BATCHED_MAX: usize = 64 << 10;
@@ -383,7 +383,7 @@ impl Remote {
     }
 
     async fn commit_large(self, changes: Vec<Step>, bytes: usize) -> Result<bool, StorageError> {
-        // A buffer that grows would leave its smaller predecessors with the allocator.
+        // Allocates the full size at once, because the allocator would keep the memory that each reallocation frees.
         let encoded = encode_with(bytes + changes.len() * STEP_OVERHEAD, &changes);
         drop(changes);
         let (node, changes) = (self.node.clone(), Bytes::from(encoded));
