@@ -43,3 +43,24 @@ pub(super) fn release_free_memory() {
 
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub(super) fn release_free_memory() {}
+
+#[cfg(all(test, target_os = "linux", target_env = "gnu"))]
+mod tests {
+    use std::hint::black_box;
+
+    #[test]
+    fn free_memory_between_used_blocks_of_another_thread_is_released() {
+        const BLOCKS: usize = 2000;
+        const BYTES: usize = 60_000;
+        let used_percent = || entities::__private::memory_percent(BLOCKS * BYTES).unwrap();
+        let keep_few_blocks = || {
+            let blocks = black_box(vec![vec![1_u8; BYTES]; BLOCKS]);
+            Vec::from_iter(blocks.into_iter().step_by(50))
+        };
+        let _kept = std::thread::spawn(keep_few_blocks).join().unwrap();
+        let before = used_percent();
+        super::release_free_memory();
+        let after = used_percent();
+        assert!(after + 50 < before, "the memory in use has gone from {before} % to {after} %");
+    }
+}
