@@ -25,6 +25,9 @@ const KNOWN_FOR: Duration = Duration::from_secs(60);
 const HOSTS_FOR: Duration = Duration::from_millis(100);
 /// Timeout of one request to a host, which may have been lost.
 const FIND: Duration = Duration::from_secs(2);
+/// The same for a host that has left the group, but still has a lease. If it has crashed, its entities can be taken
+/// over at any moment.
+const FIND_DEPARTED: Duration = Duration::from_millis(250);
 /// Interval at which a request that can be repeated checks whether its entity was taken over, and the timeout
 /// of each check.
 const WATCH: Duration = Duration::from_secs(2);
@@ -376,6 +379,8 @@ impl Router {
                 // Ask the host that another host has named, otherwise each host in turn.
                 let next = order.get((look - first_look) as usize % order.len().max(1)).copied();
                 if let Some(host) = said.take().or(next) {
+                    let within = if order.contains(&host) { FIND } else { FIND_DEPARTED };
+                    let until = until.min(Instant::now() + within);
                     let answer = self.ask(host, (reason, key), &refused, until).await;
                     if answer.is_err() && lost::is_lost(&self.node, host) {
                         first_look = look + 1; // continues with the host to which the entity now belongs
@@ -448,7 +453,6 @@ impl Router {
             continues: self.is_closing(),
             is_for_call: reason == Reason::Call,
         };
-        let until = until.min(Instant::now() + FIND);
         tokio::select! {
             biased; // the same order in each run of a simulation
             asked = timeout_at(until, self.node.ask(&host, find)) => asked.unwrap_or(Err(AskError::Timeout)),

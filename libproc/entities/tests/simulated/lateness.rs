@@ -94,7 +94,8 @@ impl Tower {
 
 /// Lets bells ring on the hosts `a` and `b` during `event`, which can stop `a`.
 fn check(most_ms: u64, event: impl AsyncFn(&Tower, &Notify) + Copy + 'static) {
-    for seed in sim::seeds(2) {
+    // With seed 14, a crashed host's lease ends just after a request was sent to it.
+    for seed in sim::seeds(2).into_iter().chain([14]) {
         Simulation::new(seed).step(SECOND / 500).run(async move |world| {
             let (here, mut chance) = (world.here().await, StdRng::seed_from_u64(seed));
             here.cluster([]).unwrap();
