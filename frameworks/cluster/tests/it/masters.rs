@@ -88,6 +88,8 @@ fn isolated_leader_steps_down_before_another_leads() {
                 follower_of(&cluster, &before).await;
                 cluster.sleep(MINUTE / 2).await;
                 cluster.rejoin(&before);
+                // The next election needs this master, whose attempts to connect first have to time out.
+                cluster.sleep(10 * SECOND).await;
                 cluster.settle().await;
                 assert_eq!(cluster.running(), 20);
             }

@@ -2,7 +2,7 @@
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_rig::{assert_contains, processes};
+use test_rig::{assert_contains, eventually, processes};
 
 use crate::support::Cluster;
 
@@ -30,9 +30,9 @@ fn actors_of_a_killed_agent_are_restarted_with_their_state() {
     kill(Pid::from_raw(agents(&cluster)[0]), Signal::SIGKILL).unwrap();
     program.line(|line| line.ends_with("were lost, and started again elsewhere"));
     program.line(|line| line.starts_with("9592 primes below 10^5"));
-    let after = listed();
-    assert_eq!(after[0]["running"]["sieve"], 300);
-    assert!(after[0]["restarts"].as_u64().unwrap() >= 100);
+    // That round may have been answered before the loss.
+    eventually("all actors run again", || listed()[0]["running"]["sieve"] == 300);
+    assert!(listed()[0]["restarts"].as_u64().unwrap() >= 100);
 
     let words = ["actors", "show", "primes", "--json", "--from=290"];
     let shown = cluster.run(&words).json();
