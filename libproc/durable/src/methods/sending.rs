@@ -16,9 +16,16 @@ pub(crate) async fn send(
     terms: CallTerms<'_>,
     expected: &mut Expected,
 ) -> Result<Result<(), EntityError>> {
+    let mut has_run = false;
     loop {
         match entities.send_call(key, ask, terms, expected.reply_bytes()).await {
-            Err(EntityError::Ask(AskError::NeedsRoom(bytes))) => expected.enlarge(bytes).await?,
+            Err(EntityError::Ask(AskError::NeedsRoom(bytes))) => {
+                has_run = expected.is_promise;
+                expected.enlarge(bytes).await?;
+            }
+            Err(error) if has_run && error.is_unhandled() => {
+                return Ok(Err(EntityError::Ask(AskError::Timeout)));
+            }
             outcome => return Ok(outcome),
         }
     }

@@ -42,6 +42,7 @@ fn text(bytes: usize) -> String {
 #[derive(Default, Serialize, Deserialize)]
 struct Shelf {
     received: usize,
+    readers: Vec<Promise<String>>,
 }
 
 #[entity(publishes = String)]
@@ -71,6 +72,38 @@ impl Shelf {
 
     pub fn wait(&self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
         Ok(cx.promise(Duration::from_secs(1), Failure::conflict(text(0))))
+    }
+
+    pub fn order(&mut self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
+        self.readers.push(cx.promise(Duration::from_secs(100), Failure::conflict("no delivery")));
+        Ok(self.readers[self.readers.len() - 1])
+    }
+
+    /// Resolves the orders if there are `count` of them. A later method then erases the stored results.
+    pub fn deliver(&mut self, cx: &Cx<Self>, count: usize) -> String {
+        if self.readers.len() < count {
+            return format!("incomplete{}", text(0));
+        }
+        self.readers.drain(..).for_each(|reader| assert!(cx.resolve(reader, Ok(text(2 * TEXT)))));
+        cx.me().clear();
+        text(0)
+    }
+
+    /// Like an order that is delivered at once.
+    pub fn take(&self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
+        let reader = cx.promise(Duration::from_secs(100), Failure::conflict("no delivery"));
+        cx.resolve(reader, Ok(text(TEXT)));
+        cx.me().clear();
+        Ok(reader)
+    }
+
+    fn clear(&self, cx: &Cx<Self>) {
+        cx.delete();
+    }
+
+    pub fn lend(&mut self, bytes: usize) -> String {
+        self.received += 1;
+        text(bytes)
     }
 
     #[subscription]
@@ -157,7 +190,10 @@ struct Host {
 
 impl Host {
     fn start() -> Host {
-        let mut command = Command::new(std::env::current_exe().unwrap());
+        Host::start_with(Command::new(std::env::current_exe().unwrap()))
+    }
+
+    fn start_with(mut command: Command) -> Host {
         command.args(["--exact", "memory::host", "--nocapture"]).env(IS_HOST, "1");
         let program = Program::start(command);
         let line = program.line(|line| line.contains(READY));
@@ -195,6 +231,33 @@ impl Host {
             sleep(Duration::from_secs(1)).await;
         }
     }
+
+    /// Sends a request, and returns its response after the status. Begins to read only after a `pause`.
+    async fn response(&self, head: &str, body: &str, pause: Duration) -> String {
+        let mut stream = self.send(&format!("{head}\r\nConnection: close"), body).await;
+        sleep(pause).await;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
+    }
+}
+
+/// Returns a command that runs the tests with a `/proc/meminfo` that reports only [`MEMORY`] bytes, and that file.
+/// `None`: this machine does not allow that.
+fn on_small_machine() -> Option<(Command, tempfile::NamedTempFile)> {
+    let meminfo = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&meminfo, format!("MemTotal: {} kB\n", MEMORY >> 10)).unwrap();
+    let command = |program: &std::path::Path| {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /proc/meminfo && exec "$@""#]);
+        command.arg(meminfo.path()).arg(program).env(IS_HOST, "1");
+        command
+    };
+    if !command("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
+        test_rig::not_tried("this needs unshare, and the right to create namespaces");
+        return None;
+    }
+    Some((command(&std::env::current_exe().unwrap()), meminfo))
 }
 
 #[tokio::test]
@@ -253,6 +316,67 @@ async fn large_replies_after_a_small_one_stay_within_the_memory() {
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
+#[tokio::test]
+async fn callers_of_one_large_result_stay_within_the_memory_and_get_it_after_a_deletion() {
+    const CALLERS: usize = 200;
+    let host = Host::start();
+    let order = async |_| {
+        let pause = Duration::from_millis(300);
+        host.response("POST /shelf/a/order HTTP/1.1", "", pause).await.len()
+    };
+    let deliver = async {
+        let (head, body) = ("POST /shelf/a/deliver HTTP/1.1", format!(r#"{{"count":{CALLERS}}}"#));
+        while host.response(head, &body, Duration::ZERO).await.contains("incomplete") {}
+    };
+    let (sizes, ()) = tokio::join!(join_all((0..CALLERS).map(order)), deliver);
+    assert!(sizes.iter().all(|bytes| *bytes > 2 * TEXT), "{sizes:?}");
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[tokio::test]
+async fn large_result_is_erased_once_its_caller_has_received_it() {
+    let host = Host::start();
+    let head = "POST /shelf/a/take HTTP/1.1\r\nIdempotency-Key: first";
+    assert!(host.response(head, "", Duration::ZERO).await.len() > TEXT);
+    let erased =
+        async { while !host.response(head, "", Duration::ZERO).await.starts_with(" Gone") {} };
+    assert!(timeout(Duration::from_secs(60), erased).await.is_ok());
+}
+
+#[tokio::test]
+async fn repeats_of_a_large_reply_after_small_ones_stay_within_the_memory() {
+    let host = Host::start();
+    let lend = async |key: usize| {
+        let head = format!("POST /shelf/a/lend HTTP/1.1\r\nIdempotency-Key: {key}");
+        let (bytes, pause) = if key == 0 { (2 * TEXT, 300) } else { (0, 0) };
+        let body = format!(r#"{{"bytes":{bytes}}}"#);
+        assert!(host.response(&head, &body, Duration::from_millis(pause)).await.len() > bytes);
+    };
+    for key in 0..50 {
+        lend(key).await;
+    }
+    join_all([0; 200].map(&lend)).await;
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[tokio::test]
+async fn stored_replies_are_refused_before_they_fill_the_host() {
+    let Some((command, _meminfo)) = on_small_machine() else { return };
+    let (host, body) = (Host::start_with(command), format!(r#"{{"bytes":{TEXT}}}"#));
+    let lend = async |key: usize| {
+        let head = format!("POST /shelf/{}/lend HTTP/1.1\r\nIdempotency-Key: {key}", key % 2);
+        host.response(&head, &body, Duration::ZERO).await
+    };
+    let (mut key, mut response) = (0, lend(0).await);
+    while response.len() > TEXT {
+        assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+        key += 1;
+        response = lend(key).await;
+    }
+    assert_contains!(response, "Insufficient Storage", "give the hosts more memory");
+    assert!(key > 50 && lend(0).await.len() > TEXT, "after {key} calls");
+}
+
 /// Runs this test again in a child process, whose `/proc/meminfo` reports only [`MEMORY`] bytes.
 #[cfg(target_env = "gnu")]
 #[test]
@@ -271,18 +395,7 @@ fn small_host_without_a_file_returns_freed_memory() {
         let kept = memory_percent(BLOCK).unwrap().saturating_sub(before);
         return assert!(kept < 50, "the host has kept {kept} % of a freed block");
     }
-    let meminfo = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&meminfo, format!("MemTotal: {} kB\n", MEMORY >> 10)).unwrap();
-    let on_small_machine = |program: &std::path::Path| {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /proc/meminfo && exec "$@""#]);
-        command.arg(meminfo.path()).arg(program).env(IS_HOST, "1");
-        command
-    };
-    if !on_small_machine("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
-        return test_rig::not_tried("this needs unshare, and the right to create namespaces");
-    }
-    let mut test = on_small_machine(&std::env::current_exe().unwrap());
+    let Some((mut test, _meminfo)) = on_small_machine() else { return };
     test.args(["--exact", "memory::small_host_without_a_file_returns_freed_memory"]);
     assert_contains!(String::from_utf8_lossy(&test.output().unwrap().stdout), "ok. 1 passed");
 }

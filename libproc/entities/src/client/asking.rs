@@ -222,6 +222,7 @@ impl<'a> Sending<'a> {
         Box::pin(async move {
             let (escaped, mut last, mut lost_hosts) =
                 (escape(key), None::<EntityError>, Vec::new());
+            let awaits_promise = self.has_second_half;
             loop {
                 let error =
                     match self.until_handled(router, &escaped, &mut *ask, &mut lost_hosts).await {
@@ -261,6 +262,10 @@ impl<'a> Sending<'a> {
                 let error = earlier.unwrap_or(error);
                 if is_final {
                     return Err(error);
+                }
+                // A caller that lacks memory would claim that the message was not handled.
+                if self.request.is_some() && !awaits_promise && !error.is_unhandled() {
+                    self.reply_room = None;
                 }
                 last = Some(error);
                 sleep(AGAIN).await;

@@ -138,7 +138,7 @@ impl<A: Entity> Shell<A> {
         A: On<M>,
     {
         self.inner.activity.note_use();
-        self.inner.handler.set_needs_json(tags.needs_json);
+        self.inner.handler.set_caller(&tags);
         let request = tags.request.map(RequestId::from_bits);
         if A::RETURNS_PROMISE
             && let Some(later) =
@@ -147,7 +147,8 @@ impl<A: Entity> Shell<A> {
             return Soon::Later(later);
         }
         let mut run = self.inner.begin_run(M::NAME, ctx);
-        if let (Some(room), Some(meter)) = (tags.reply_room, &run.meter)
+        // The caller of a promise must not hold a reservation while it waits.
+        if let (false, Some(room), Some(meter)) = (A::RETURNS_PROMISE, tags.reply_room, &run.meter)
             && let Err(error) = meter.reply_sizes.check(room)
         {
             return Soon::Later(Later::failed(error));

@@ -1,8 +1,10 @@
 //! The handler that an entity is running: its cause, and what it has requested so far.
 
+use std::num::NonZeroU8;
 use std::sync::Arc;
 
 use delivery::RequestId;
+use libproc::__private::Tags;
 
 use crate::instance::audit::Audit;
 use crate::instance::direct::Direct;
@@ -31,6 +33,8 @@ pub(crate) struct CurrentHandler {
     is_late: bool,
     /// True if the caller only writes the reply as JSON.
     needs_json: bool,
+    /// See [`Tags::reply_room`].
+    reply_room: Option<NonZeroU8>,
     audit: Audit,
     /// Name and meter of the last message. Spares most messages the lock that all entities share.
     meter: (&'static str, Option<Arc<Meter>>),
@@ -118,8 +122,14 @@ impl CurrentHandler {
         self.is_late
     }
 
-    pub(crate) fn set_needs_json(&mut self, needs_json: bool) {
-        self.needs_json = needs_json;
+    /// Records which replies the caller accepts.
+    #[inline]
+    pub(crate) fn set_caller(&mut self, tags: &Tags) {
+        (self.needs_json, self.reply_room) = (tags.needs_json, tags.reply_room);
+    }
+
+    pub(crate) fn reply_room(&self) -> Option<NonZeroU8> {
+        self.reply_room
     }
 
     pub(crate) fn needs_json(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Requests that an entity handles once, however often they are sent.
 
+use std::num::NonZeroU8;
+
 use delivery::RequestId;
 use libproc::__private::{refuse, require_value};
 use libproc::Soon;
@@ -14,13 +16,24 @@ use crate::instance::entity::Entity;
 use crate::instance::origin::Origin;
 use crate::instance::scope::Scope;
 use crate::instance::shell::{Inner, Shell};
+use crate::node::{memory, reply_sizes};
 use crate::storage::replies::Recalled;
 
-/// Sends an encoded reply to one of the askers of a request.
-pub(crate) type Asker = Box<dyn FnOnce(&Encoded) + Send>;
+const REPLIES_FILL_HOST: &str = "the host lacks the memory to keep more large replies for repeated calls, and has not \
+    handled this one: wait until they expire, give the hosts more memory, or return large values from a method that \
+    only reads";
 
-pub(crate) fn asker<R: Serialize + DeserializeOwned + Send + 'static>() -> (Asker, Later<R>) {
-    asker_for(false)
+/// Sends an encoded reply to one of the askers of a request.
+pub(crate) struct Asker {
+    send: Box<dyn FnOnce(&Encoded) + Send>,
+    /// The [room](reply_sizes::room) that it has reserved. `None`: it takes any reply.
+    pub(crate) room: Option<NonZeroU8>,
+}
+
+impl Asker {
+    pub(crate) fn send(self, reply: &Encoded) {
+        (self.send)(reply);
+    }
 }
 
 fn value_in(reply: &Encoded, needs_json: bool) -> Result<&[u8], AskError> {
@@ -28,16 +41,17 @@ fn value_in(reply: &Encoded, needs_json: bool) -> Result<&[u8], AskError> {
 }
 
 /// `needs_json`: see [`value::decodable`].
-fn asker_for<R: Serialize + DeserializeOwned + Send + 'static>(
+pub(crate) fn asker<R: Serialize + DeserializeOwned + Send + 'static>(
     needs_json: bool,
+    room: Option<NonZeroU8>,
 ) -> (Asker, Later<R>) {
     let (answer, later) = Later::new();
-    let asker = move |reply: &Encoded| match value_in(reply, needs_json).map(decode::<R>) {
+    let send = move |reply: &Encoded| match value_in(reply, needs_json).map(decode::<R>) {
         Ok(Ok(reply)) => answer.send(reply),
         Ok(Err(_)) => answer.fail(AskError::Undecodable),
         Err(error) => answer.fail(error),
     };
-    (Box::new(asker), later)
+    (Asker { send: Box::new(send), room }, later)
 }
 
 impl<A: Entity> Inner<A> {
@@ -134,14 +148,31 @@ impl<A: Entity> Inner<A> {
         if self.backlog.has_askers(request) {
             return Some(Soon::Later(self.await_promised(request)));
         }
-        let json = match self.journal.recall(request, now_ms) {
-            Recalled::New => return None,
-            Recalled::Replied(reply) => value::decodable(reply, self.handler.needs_json()).err(),
+        let instead = match self.journal.recall(request, now_ms) {
+            Recalled::New => {
+                self.require_memory_for_reply();
+                return None;
+            }
+            Recalled::Replied(reply) => reply_sizes::check(reply.len(), self.handler.reply_room())
+                .and_then(|()| value::decodable(reply, self.handler.needs_json()))
+                .err(),
             _ => None,
         };
-        match json {
-            Some(json) => Some(self.fail_after_write(json, ctx)),
+        match instead {
+            Some(error) => Some(self.fail_after_write(error, ctx)),
             None => self.replied(request).map(Soon::Now),
+        }
+    }
+
+    /// Ends the handler if the host is short of memory, and stored replies of this entity are a cause. Stopping other
+    /// entities would not help against a few busy ones.
+    #[inline]
+    fn require_memory_for_reply(&self) {
+        if A::METHODS.is_some()
+            && self.journal.has_large_replies(self.site.store().residents.limit())
+            && memory::shortage().is_some()
+        {
+            refuse(AskError::LimitExceeded(Box::new(REPLIES_FILL_HOST.to_owned())));
         }
     }
 
@@ -160,7 +191,7 @@ impl<A: Entity> Inner<A> {
         &mut self,
         request: RequestId,
     ) -> Later<R> {
-        let (asker, later) = asker_for(self.handler.needs_json());
+        let (asker, later) = asker(self.handler.needs_json(), self.handler.reply_room());
         self.backlog.add_asker(request, asker);
         later
     }
@@ -197,7 +228,7 @@ impl<A: Entity> Scope<'_, A> {
         }
         let askers = self.inner.backlog.take_askers(request);
         self.inner.hold(self.ctx, move |_, _| {
-            askers.into_iter().for_each(|asker| asker(&reply));
+            askers.into_iter().for_each(|asker| asker.send(&reply));
         });
     }
 }

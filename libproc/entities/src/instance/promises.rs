@@ -1,7 +1,8 @@
 //! Replies that a later method gives. A promise is stored with its caller, and the reply after a timeout.
 //!
 //! Nothing waits in the entity for long. A caller gets [`AskError::Pending`] every few seconds, and then repeats its
-//! request, which finds the open promise or its stored outcome on any instance.
+//! request, which finds the open promise or its stored outcome on any instance. A caller that has reserved too little
+//! memory for the outcome gets [`AskError::NeedsRoom`], and repeats its request too.
 
 use std::time::Duration;
 
@@ -25,7 +26,9 @@ use crate::instance::method::Effect;
 use crate::instance::once::{Asker, asker};
 use crate::instance::origin::Origin;
 use crate::instance::shell::{Inner, Shell};
+use crate::node::reply_sizes;
 use crate::storage::journal::Journal;
+use crate::storage::replies::Recalled;
 
 /// Maximum time for which a request waits in the entity.
 const WAIT: Duration = Duration::from_secs(5);
@@ -124,25 +127,51 @@ impl<A: Entity> Inner<A> {
                 *shared.requests[usize::from(request.is_named())].get_or_insert(request)
             });
             let stored = if first == request { reply.to_vec() } else { outcome::reference(first) };
-            self.remember_first(request, message, stored);
-            self.hold(ctx, move |inner, _| {
-                let reply = Ok(reply.into());
-                inner.backlog.take_askers(request).into_iter().for_each(|asker| asker(&reply));
+            self.remember_first(request, message.clone(), stored);
+            self.hold(ctx, move |inner, ctx| {
+                for asker in inner.backlog.take_askers(request) {
+                    inner.deliver(asker, (request, &message), &reply, ctx);
+                }
             });
         }
     }
 
-    /// Lets a repeated request wait for its promise. `None`: it has no open one.
+    /// Gives an asker a stored outcome, or only its size if it has reserved less.
+    fn deliver(
+        &self,
+        asker: Asker,
+        (request, message): (RequestId, &Fingerprint),
+        outcome: &Bytes,
+        ctx: &Context<Shell<A>>,
+    ) {
+        let fits = reply_sizes::check(outcome.len(), asker.room);
+        if fits.is_err() {
+            let caller = ((A::KIND, self.site.unescaped_key().clone()), request);
+            self.site.store().announced.add(ctx.node(), caller, message.clone(), outcome.clone());
+        }
+        asker.send(&fits.map(|()| outcome.to_vec()));
+    }
+
+    /// Lets a repeated request wait for its promise, or gives it the outcome whose size it has learned. `None`: it has
+    /// neither.
     pub(crate) fn attach<M: Wire>(
         &mut self,
         request: RequestId,
         message: &M,
         ctx: &mut Context<Shell<A>>,
     ) -> Option<Later<M::Result>> {
-        if self.journal.promised_message(request)?.differs_from(&Fingerprint::of(message)) {
+        let (fingerprint, room) = (|| Fingerprint::of(message), self.handler.reply_room());
+        let Some(promised) = self.journal.promised_message(request) else {
+            let caller = ((A::KIND, self.site.unescaped_key().clone()), request);
+            let outcome = self.site.store().announced.fetch(caller, &fingerprint, room)?;
+            let (asker, later) = asker(false, room);
+            asker.send(&outcome);
+            return Some(later);
+        };
+        if promised.differs_from(&fingerprint()) {
             return Some(Later::failed(AskError::IdReused));
         }
-        let (asker, later) = asker();
+        let (asker, later) = asker(false, room);
         self.await_outcome(request, asker, ctx);
         Some(later)
     }
@@ -155,7 +184,7 @@ impl<A: Entity> Inner<A> {
                     .inner
                     .backlog
                     .take_all_askers()
-                    .for_each(|asker| asker(&Err(AskError::Pending)));
+                    .for_each(|asker| asker.send(&Err(AskError::Pending)));
             });
         }
         self.backlog.add_asker(request, asker);
@@ -171,13 +200,24 @@ impl<A: Entity> Inner<A> {
             Some(Origin::Request(request, _))
                 if self.journal.promised_message(request).is_some() =>
             {
-                let (asker, later) = asker();
+                let (asker, later) = asker(false, self.handler.reply_room());
                 // Held, so that the caller learns why its promise cannot be stored.
                 self.hold(ctx, move |inner, ctx| inner.await_outcome(request, asker, ctx));
                 return Soon::Later(later);
             }
             // The method has resolved it.
-            Some(Origin::Request(request, _)) => {
+            Some(Origin::Request(request, message)) => {
+                let room = self.handler.reply_room();
+                if let Recalled::Replied(outcome) = self.journal.recall(request, self.site.now_ms())
+                    && reply_sizes::check(outcome.len(), room).is_err()
+                {
+                    let (outcome, (asker, later)) =
+                        (Bytes::copy_from_slice(outcome), asker(false, room));
+                    self.hold(ctx, move |inner, ctx| {
+                        inner.deliver(asker, (request, &message), &outcome, ctx)
+                    });
+                    return Soon::Later(later);
+                }
                 if let Some(reply) = self.replied(request) {
                     return Soon::Now(reply);
                 }

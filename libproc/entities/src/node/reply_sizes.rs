@@ -2,6 +2,7 @@
 //!
 //! A caller reserves memory by its own prediction, and sends that with the call. The entity's host sees larger replies
 //! first, so it returns the calls that have reserved less than it predicts. Their callers reserve more and repeat them.
+//! A stored reply and the outcome of a promise need no prediction, because their size is known.
 
 use std::num::NonZeroU8;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -32,8 +33,17 @@ impl ReplySizes {
     /// Fails if the predicted reply exceeds the [`room`] of a call.
     #[inline]
     pub(crate) fn check(&self, room: NonZeroU8) -> Result<(), AskError> {
-        let bytes = self.bytes().min(1 << 31);
-        if bytes > 1 << room.get() { Err(AskError::NeedsRoom(bytes as u32)) } else { Ok(()) }
+        check(self.bytes(), Some(room))
+    }
+}
+
+/// Fails if a reply of this size exceeds the [`room`] of a call. `None`: the caller takes any reply.
+#[inline]
+pub(crate) fn check(bytes: usize, room: Option<NonZeroU8>) -> Result<(), AskError> {
+    let bytes = bytes.min(1 << 31);
+    match room {
+        Some(room) if bytes > 1 << room.get() => Err(AskError::NeedsRoom(bytes as u32)),
+        _ => Ok(()),
     }
 }
 

@@ -12,6 +12,7 @@ use state::Storage;
 
 use crate::forms::level::SharedLevel;
 use crate::forms::lost_values::Accepted;
+use crate::node::announced::Announced;
 use crate::node::attempts::Attempts;
 use crate::node::clock::Clock;
 use crate::node::history::{Cause, Happened, History};
@@ -70,6 +71,7 @@ pub(crate) struct EntityStore {
     pub(crate) counted_post: tokio::sync::Mutex<()>,
     /// The last result of [`EntityStore::outcome_of`]. The receivers of an outcome share one read and one copy.
     pub(crate) last_outcome: tokio::sync::Mutex<Option<state::Entry>>,
+    pub(crate) announced: Arc<Announced>,
     pub(crate) meters: Meters,
     pub(crate) history: History,
     pub(crate) watched: Watched,
@@ -117,6 +119,7 @@ impl EntityStore {
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),
             last_outcome: tokio::sync::Mutex::default(),
+            announced: Arc::default(),
             meters: Meters::default(),
             watched: Watched::default(),
             feeds: Arc::default(),

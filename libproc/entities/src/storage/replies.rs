@@ -33,6 +33,9 @@ const ASKED_MAX: usize = 8;
 const ASKED_BYTES: usize = 1 << 10;
 /// Maximum size of the batches of an entity, in bytes. Beyond it, new requests are refused.
 const MOVED_BYTES: usize = 64 << 20;
+/// Replies are [large](Replies::are_large) above this average size in bytes, and this fraction of the host's memory.
+const LARGE_BYTES: usize = 1 << 10;
+const MEMORY_SHARE: usize = 16;
 /// Size of a stored reply without its value, in bytes.
 const REPLY_BYTES: usize = 64;
 /// Number of batches that are listed at once, and that a sweep reads at once.
@@ -125,6 +128,12 @@ impl Replies {
     pub(crate) fn weight(&self) -> usize {
         let entries = REPLY_BYTES * self.moved.len();
         entries + self.bytes.saturating_sub(entries) / EXPANSION
+    }
+
+    /// Returns true if large values take a considerable part of a host with `memory` bytes.
+    #[inline]
+    pub(crate) fn are_large(&self, memory: usize) -> bool {
+        self.bytes > (memory / MEMORY_SHARE).max(LARGE_BYTES * self.moved.len())
     }
 
     fn add(&mut self, Batch { until_ms, replies }: Batch) {

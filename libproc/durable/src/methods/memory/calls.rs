@@ -2,7 +2,8 @@
 //!
 //! The size of a reply is unknown until it exists, possibly on another host. So a call reserves as much as the recent
 //! replies of its method have needed. Small calls reserve nothing. If the entity's host has seen larger replies, it
-//! returns the call, which then reserves more.
+//! returns the call, which then reserves more. A promise may be open for days, so its call reserves nothing until it
+//! has learned the size of the outcome.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -15,13 +16,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::{LARGE, Pool, Reservation, Use, exhausted};
-use crate::methods::failure::Result;
+use crate::methods::failure::{Failure, Result};
 
 /// Number of copies that may exist of a message until it is stored, and of a reply until it has arrived.
 const MESSAGE_COPIES: usize = 16;
 const REPLY_COPIES: usize = 4;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
+/// Like [`WAIT`], for the outcome of a promise. Its entity keeps that for three minutes.
+const OUTCOME_WAIT: Duration = Duration::from_secs(150);
 /// Number of calls of a method that are sent before its first reply, and the maximum time for which the others wait.
 const FIRST_CALLS: usize = 4;
 const FIRST_REPLY: Duration = Duration::from_secs(1);
@@ -75,6 +78,7 @@ pub(crate) struct Expected {
     replies: Option<Arc<Replies>>,
     message_bytes: usize,
     is_read: bool,
+    pub(crate) is_promise: bool,
     /// `None`: the call is small.
     reserved: Option<Reservation>,
     /// `None`: the call is not among the first ones of its method.
@@ -111,19 +115,19 @@ impl Expected {
                 .or_insert_with(new)
                 .clone()
         };
-        // A promise may be open for days.
-        let replies = CALLER.try_with(find).ok().filter(|_| method.promised.is_none());
-        let message_bytes = if replies.is_some() { message_bytes() } else { 0 };
-        Expected { replies, message_bytes, is_read: method.is_read, reserved: None, first: None }
+        let (replies, is_promise) = (CALLER.try_with(find).ok(), method.promised.is_some());
+        let message_bytes = if replies.is_some() && !is_promise { message_bytes() } else { 0 };
+        let is_read = method.is_read;
+        Expected { replies, message_bytes, is_read, is_promise, reserved: None, first: None }
     }
 
     /// Waits until the call may be sent.
     pub(crate) async fn admit(&mut self) -> Result {
-        if let Some(replies) = &self.replies
+        if let (Some(replies), false) = (&self.replies, self.is_promise)
             && (self.message_bytes >= LARGE || !(1..LARGE).contains(&replies.sizes.bytes()))
         {
             self.first = Box::pin(replies.await_first()).await;
-            self.reserved = Box::pin(replies.reserve(self.message_bytes, 0)).await?;
+            self.reserved = Box::pin(replies.reserve(self.message_bytes, 0, WAIT)).await?;
         }
         Ok(())
     }
@@ -138,7 +142,11 @@ impl Expected {
     pub(crate) async fn enlarge(&mut self, bytes: u32) -> Result {
         self.reserved = None; // otherwise calls could wait for each other
         if let Some(replies) = &self.replies {
-            self.reserved = Box::pin(replies.reserve(self.message_bytes, bytes as usize)).await?;
+            let wait = if self.is_promise { OUTCOME_WAIT } else { WAIT };
+            let reserved = Box::pin(replies.reserve(self.message_bytes, bytes as usize, wait));
+            let text = "the promise has ended, but this host lacks the memory for its result";
+            let failure = |it| if self.is_promise { Failure::unknown(text) } else { it };
+            self.reserved = reserved.await.map_err(failure)?;
         }
         Ok(())
     }
@@ -174,7 +182,12 @@ impl Replies {
     }
 
     /// Returns `None` if the call has turned out to be small.
-    async fn reserve(&self, message_bytes: usize, reply_min: usize) -> Result<Option<Reservation>> {
+    async fn reserve(
+        &self,
+        message_bytes: usize,
+        reply_min: usize,
+        wait: Duration,
+    ) -> Result<Option<Reservation>> {
         let reply_bytes = || self.sizes.bytes().max(reply_min);
         let is_large = message_bytes.max(reply_bytes()) >= LARGE;
         let Some(pool) = CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| is_large) else {
@@ -182,7 +195,7 @@ impl Replies {
         };
         release_reply(); // otherwise routes with several calls could wait for each other
         let bytes = || message_bytes * MESSAGE_COPIES + reply_bytes() * REPLY_COPIES;
-        timeout(WAIT, pool.reserve(Use::Handling, bytes)).await.map(Some).map_err(|_| exhausted())
+        timeout(wait, pool.reserve(Use::Handling, bytes)).await.map(Some).map_err(|_| exhausted())
     }
 }
 
