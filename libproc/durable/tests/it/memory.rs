@@ -190,10 +190,7 @@ struct Host {
 
 impl Host {
     fn start() -> Host {
-        Host::start_with(Command::new(std::env::current_exe().unwrap()))
-    }
-
-    fn start_with(mut command: Command) -> Host {
+        let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "memory::host", "--nocapture"]).env(IS_HOST, "1");
         let program = Program::start(command);
         let line = program.line(|line| line.contains(READY));
@@ -240,24 +237,6 @@ impl Host {
         stream.read_to_string(&mut response).await.unwrap();
         response
     }
-}
-
-/// Returns a command that runs the tests with a `/proc/meminfo` that reports only [`MEMORY`] bytes, and that file.
-/// `None`: this machine does not allow that.
-fn on_small_machine() -> Option<(Command, tempfile::NamedTempFile)> {
-    let meminfo = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&meminfo, format!("MemTotal: {} kB\n", MEMORY >> 10)).unwrap();
-    let command = |program: &std::path::Path| {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /proc/meminfo && exec "$@""#]);
-        command.arg(meminfo.path()).arg(program).env(IS_HOST, "1");
-        command
-    };
-    if !command("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
-        test_rig::not_tried("this needs unshare, and the right to create namespaces");
-        return None;
-    }
-    Some((command(&std::env::current_exe().unwrap()), meminfo))
 }
 
 #[tokio::test]
@@ -360,21 +339,17 @@ async fn repeats_of_a_large_reply_after_small_ones_stay_within_the_memory() {
 }
 
 #[tokio::test]
-async fn stored_replies_are_refused_before_they_fill_the_host() {
-    let Some((command, _meminfo)) = on_small_machine() else { return };
-    let (host, body) = (Host::start_with(command), format!(r#"{{"bytes":{TEXT}}}"#));
-    let lend = async |key: usize| {
-        let head = format!("POST /shelf/{}/lend HTTP/1.1\r\nIdempotency-Key: {key}", key % 2);
-        host.response(&head, &body, Duration::ZERO).await
-    };
-    let (mut key, mut response) = (0, lend(0).await);
-    while response.len() > TEXT {
-        assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
-        key += 1;
-        response = lend(key).await;
+async fn large_stored_replies_need_no_memory_of_their_entity() {
+    const CALLS: usize = 120;
+    let (host, body) = (Host::start(), format!(r#"{{"bytes":{TEXT}}}"#));
+    for key in (0..CALLS).chain(0..CALLS) {
+        let head = format!("POST /shelf/a/lend HTTP/1.1\r\nIdempotency-Key: {key}");
+        assert!(host.response(&head, &body, Duration::ZERO).await.len() > TEXT);
     }
-    assert_contains!(response, "Insufficient Storage", "give the hosts more memory");
-    assert!(key > 50 && lend(0).await.len() > TEXT, "after {key} calls");
+    let state = host.response("GET /shelf/a HTTP/1.1", "", Duration::ZERO).await;
+    assert_contains!(state, &format!(r#""received":{CALLS},"#));
+    // The store of this host is in its memory too.
+    assert!(host.peak() < 2 * CALLS * TEXT, "the host has used {} MB", host.peak() >> 20);
 }
 
 /// Runs this test again in a child process, whose `/proc/meminfo` reports only [`MEMORY`] bytes.
@@ -395,7 +370,18 @@ fn small_host_without_a_file_returns_freed_memory() {
         let kept = memory_percent(BLOCK).unwrap().saturating_sub(before);
         return assert!(kept < 50, "the host has kept {kept} % of a freed block");
     }
-    let Some((mut test, _meminfo)) = on_small_machine() else { return };
+    let meminfo = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&meminfo, format!("MemTotal: {} kB\n", MEMORY >> 10)).unwrap();
+    let on_small_machine = |program: &std::path::Path| {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /proc/meminfo && exec "$@""#]);
+        command.arg(meminfo.path()).arg(program).env(IS_HOST, "1");
+        command
+    };
+    if !on_small_machine("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
+        return test_rig::not_tried("this needs unshare, and the right to create namespaces");
+    }
+    let mut test = on_small_machine(&std::env::current_exe().unwrap());
     test.args(["--exact", "memory::small_host_without_a_file_returns_freed_memory"]);
     assert_contains!(String::from_utf8_lossy(&test.output().unwrap().stdout), "ok. 1 passed");
 }

@@ -31,6 +31,8 @@ pub(crate) struct Readable {
     pub(crate) replies_ms: u64,
     /// [`Entity::NAMED_REPLIES`](crate::Entity::NAMED_REPLIES) in milliseconds.
     pub(crate) named_replies_ms: u64,
+    /// Maximum size in bytes of a stored reply that a running entity keeps in memory.
+    pub(crate) loaded_reply_max: usize,
     /// [`Entity::SQL`](crate::Entity::SQL).
     pub(crate) has_json: bool,
     /// True if the kind publishes events.

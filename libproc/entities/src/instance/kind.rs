@@ -13,6 +13,7 @@ use crate::forms::schema::Schemas;
 use crate::forms::stored_state::{Readable, StoredState};
 use crate::instance::entity::Entity;
 use crate::instance::shell::Shell;
+use crate::storage::unloaded_replies::LOADED_MAX;
 
 /// Returns the level that the declarations of a kind need. Its hosts raise a store below it, once no earlier host
 /// runs.
@@ -54,6 +55,8 @@ pub(crate) fn readable<A: Entity>() -> Readable {
         schemas: Schemas::of::<A, A::Event>(),
         replies_ms: u64::try_from(A::REPLIES.as_millis()).unwrap_or(u64::MAX),
         named_replies_ms: u64::try_from(A::NAMED_REPLIES.as_millis()).unwrap_or(u64::MAX),
+        // Handlers of `entity!` can look up any reply, and cannot wait for it.
+        loaded_reply_max: if A::METHODS.is_some() { LOADED_MAX } else { usize::MAX },
         has_json: A::SQL,
         publishes: A::PUBLISHED.is_some(),
         indexes: A::INDEXES,

@@ -1,11 +1,12 @@
 //! Requests that an entity handles once, however often they are sent.
 
 use std::num::NonZeroU8;
+use std::sync::Arc;
 
 use delivery::RequestId;
 use libproc::__private::{refuse, require_value};
-use libproc::Soon;
 use libproc::prelude::*;
+use libproc::{Node, Soon};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use values::{Purpose, decode};
@@ -16,12 +17,11 @@ use crate::instance::entity::Entity;
 use crate::instance::origin::Origin;
 use crate::instance::scope::Scope;
 use crate::instance::shell::{Inner, Shell};
-use crate::node::{memory, reply_sizes};
+use crate::node::background::spawn_worker;
+use crate::node::reply_sizes;
+use crate::storage::entity_store::EntityStore;
 use crate::storage::replies::Recalled;
-
-const REPLIES_FILL_HOST: &str = "the host lacks the memory to keep more large replies for repeated calls, and has not \
-    handled this one: wait until they expire, give the hosts more memory, or return large values from a method that \
-    only reads";
+use crate::storage::unloaded_replies::Unloaded;
 
 /// Sends an encoded reply to one of the askers of a request.
 pub(crate) struct Asker {
@@ -33,6 +33,19 @@ pub(crate) struct Asker {
 impl Asker {
     pub(crate) fn send(self, reply: &Encoded) {
         (self.send)(reply);
+    }
+
+    fn load(self, node: &Node, store: Arc<EntityStore>, reply: Unloaded) {
+        match reply_sizes::check(reply.bytes, self.room) {
+            Ok(()) => drop(spawn_worker(
+                node,
+                Box::pin(async move {
+                    let reply = store.load_reply(reply).await;
+                    self.send(&reply);
+                }),
+            )),
+            Err(error) => self.send(&Err(error)),
+        }
     }
 }
 
@@ -67,6 +80,8 @@ impl<A: Entity> Inner<A> {
             Recalled::Begun => Err(AskError::Interrupted),
             Recalled::Replied(reply) if require_value(reply).is_err() => Err(AskError::Undecodable),
             Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
+            // Only if a handler has used the id of a method's call.
+            Recalled::Unloaded(_) => Err(AskError::IdReused),
             Recalled::Erased => Err(AskError::Erased),
             Recalled::Expired => Err(AskError::Expired),
             Recalled::Full if A::METHODS.is_some() => Err(AskError::RepliesFull),
@@ -149,9 +164,12 @@ impl<A: Entity> Inner<A> {
             return Some(Soon::Later(self.await_promised(request)));
         }
         let instead = match self.journal.recall(request, now_ms) {
-            Recalled::New => {
-                self.require_memory_for_reply();
-                return None;
+            Recalled::New => return None,
+            Recalled::Unloaded(reply) if const { A::METHODS.is_some() } => {
+                let (asker, later) = asker(self.handler.needs_json(), self.handler.reply_room());
+                let reply = reply.clone();
+                self.load_for(asker, reply, ctx);
+                return Some(Soon::Later(later));
             }
             Recalled::Replied(reply) => reply_sizes::check(reply.len(), self.handler.reply_room())
                 .and_then(|()| value::decodable(reply, self.handler.needs_json()))
@@ -164,16 +182,10 @@ impl<A: Entity> Inner<A> {
         }
     }
 
-    /// Ends the handler if the host is short of memory, and stored replies of this entity are a cause. Stopping other
-    /// entities would not help against a few busy ones.
-    #[inline]
-    fn require_memory_for_reply(&self) {
-        if A::METHODS.is_some()
-            && self.journal.has_large_replies(self.site.store().residents.limit())
-            && memory::shortage().is_some()
-        {
-            refuse(AskError::LimitExceeded(Box::new(REPLIES_FILL_HOST.to_owned())));
-        }
+    /// Gives an asker a stored reply that is not in memory.
+    fn load_for(&mut self, asker: Asker, reply: Unloaded, ctx: &mut Context<Shell<A>>) {
+        // The batch may still be on its way to the store.
+        self.hold(ctx, move |inner, ctx| asker.load(ctx.node(), inner.site.store().clone(), reply));
     }
 
     /// Returns an answer that fails when all changes so far are stored.

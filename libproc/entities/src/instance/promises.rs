@@ -129,6 +129,9 @@ impl<A: Entity> Inner<A> {
             let stored = if first == request { reply.to_vec() } else { outcome::reference(first) };
             self.remember_first(request, message.clone(), stored);
             self.hold(ctx, move |inner, ctx| {
+                if inner.backlog.take_returning(request) && reply.len() > reply_sizes::SMALL {
+                    inner.announce((request, &message), &reply, ctx);
+                }
                 for asker in inner.backlog.take_askers(request) {
                     inner.deliver(asker, (request, &message), &reply, ctx);
                 }
@@ -140,16 +143,32 @@ impl<A: Entity> Inner<A> {
     fn deliver(
         &self,
         asker: Asker,
-        (request, message): (RequestId, &Fingerprint),
+        caller: (RequestId, &Fingerprint),
         outcome: &Bytes,
         ctx: &Context<Shell<A>>,
     ) {
         let fits = reply_sizes::check(outcome.len(), asker.room);
         if fits.is_err() {
-            let caller = ((A::KIND, self.site.unescaped_key().clone()), request);
-            self.site.store().announced.add(ctx.node(), caller, message.clone(), outcome.clone());
+            self.announce(caller, outcome, ctx);
         }
         asker.send(&fits.map(|()| outcome.to_vec()));
+    }
+
+    /// Keeps an outcome on this host until its caller has fetched it.
+    fn announce(
+        &self,
+        (request, message): (RequestId, &Fingerprint),
+        outcome: &Bytes,
+        ctx: &Context<Shell<A>>,
+    ) {
+        let (store, caller) =
+            (self.site.store(), (A::KIND, self.site.unescaped_key().clone(), request));
+        store.announced.add(
+            (ctx.node(), store.residents.limit()),
+            caller,
+            message.clone(),
+            outcome,
+        );
     }
 
     /// Lets a repeated request wait for its promise, or gives it the outcome whose size it has learned. `None`: it has
@@ -162,7 +181,7 @@ impl<A: Entity> Inner<A> {
     ) -> Option<Later<M::Result>> {
         let (fingerprint, room) = (|| Fingerprint::of(message), self.handler.reply_room());
         let Some(promised) = self.journal.promised_message(request) else {
-            let caller = ((A::KIND, self.site.unescaped_key().clone()), request);
+            let caller = (A::KIND, self.site.unescaped_key().clone(), request);
             let outcome = self.site.store().announced.fetch(caller, &fingerprint, room)?;
             let (asker, later) = asker(false, room);
             asker.send(&outcome);

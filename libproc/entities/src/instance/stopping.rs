@@ -139,8 +139,6 @@ impl<A: Entity> Shell<A> {
             && !journal.is_deleted()
             && !journal.record().is_blank()
         {
-            let site = &self.inner.site;
-            site.store().announced.release(&(A::KIND, site.unescaped_key().clone()));
             let ownership = Ownership { epoch: journal.epoch(), length: journal.length() };
             self.inner
                 .site

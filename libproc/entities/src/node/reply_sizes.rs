@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use libproc::AskError;
 
 /// Size in bytes up to which a reply needs no reservation.
-const SMALL: usize = 32 << 10;
+pub(crate) const SMALL: usize = 32 << 10;
 
 /// The recent replies of one method.
 #[derive(Debug, Default)]

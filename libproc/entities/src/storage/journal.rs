@@ -481,12 +481,6 @@ impl Journal {
         self.replies.recall(&self.record, request, now_ms)
     }
 
-    /// See [`Replies::are_large`].
-    #[inline]
-    pub(crate) fn has_large_replies(&self, memory: usize) -> bool {
-        self.replies.are_large(memory)
-    }
-
     /// See [`Replies::is_reused`].
     pub(crate) fn is_reused(
         &mut self,

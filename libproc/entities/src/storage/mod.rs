@@ -24,3 +24,4 @@ pub(crate) mod replies;
 pub(crate) mod reply_share;
 pub(crate) mod stuck;
 pub(crate) mod timer_index;
+pub(crate) mod unloaded_replies;

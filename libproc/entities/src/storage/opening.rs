@@ -174,7 +174,9 @@ impl EntityStore {
         let batches = async {
             match self.now_ms() {
                 now_ms if now_ms > record.batches_until_ms => Ok(Vec::new()),
-                now_ms => replies::read(&*self.storage, &names, now_ms).await,
+                now_ms => {
+                    replies::read(&*self.storage, &names, now_ms, readable.loaded_reply_max).await
+                }
             }
         };
         let version_of = async |name: Option<String>| match name.filter(|_| creation.is_none()) {
@@ -196,8 +198,9 @@ impl EntityStore {
             batches,
         )
         .await?;
-        let replies =
-            Replies::new(readable.replies_ms, batches).named_for(readable.named_replies_ms);
+        let replies = Replies::new(readable.replies_ms, batches)
+            .named_for(readable.named_replies_ms)
+            .loaded_up_to(readable.loaded_reply_max);
         let stored_schema = Schema::from_bytes(&record.schema);
         // A higher version is declared when a field is removed on purpose.
         let Schemas { events: own, snapshot: own_snapshot } = &readable.schemas;
@@ -541,6 +544,7 @@ mod tests {
             schemas: Schemas::default(),
             replies_ms: 1000,
             named_replies_ms: 1000,
+            loaded_reply_max: usize::MAX,
             has_json: false,
             publishes: true,
             indexes: &[],

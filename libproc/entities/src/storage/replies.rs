@@ -7,6 +7,7 @@
 //! Names have no age and are always accepted. Their replies are kept much longer, in batches of their own.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use delivery::RequestId;
 use futures_util::stream::{StreamExt as _, iter};
@@ -19,6 +20,7 @@ use crate::forms::record::{BATCHES, Names, Record, Replied, decode, encode_repli
 use crate::forms::stored_state::Readable;
 use crate::node::passivation::EXPANSION;
 use crate::storage::erasing::{ERASED, commit_each};
+use crate::storage::unloaded_replies::Unloaded;
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
 /// clocks of two hosts.
@@ -33,16 +35,13 @@ const ASKED_MAX: usize = 8;
 const ASKED_BYTES: usize = 1 << 10;
 /// Maximum size of the batches of an entity, in bytes. Beyond it, new requests are refused.
 const MOVED_BYTES: usize = 64 << 20;
-/// Replies are [large](Replies::are_large) above this average size in bytes, and this fraction of the host's memory.
-const LARGE_BYTES: usize = 1 << 10;
-const MEMORY_SHARE: usize = 16;
 /// Size of a stored reply without its value, in bytes.
 const REPLY_BYTES: usize = 64;
 /// Number of batches that are listed at once, and that a sweep reads at once.
 const PAGE: usize = 1000;
 const READS: usize = 256;
 /// Number of batches that a starting entity reads first, and the intended size of its later pages in bytes.
-const FIRST_PAGE: usize = 32;
+const FIRST_PAGE: usize = 4;
 const PAGE_BYTES: usize = 4 << 20;
 
 /// The stored status of a request.
@@ -55,6 +54,8 @@ pub(crate) enum Recalled<'a> {
     /// The handler has begun, and has not stored a reply.
     Begun,
     Replied(&'a [u8]),
+    /// Like [`Replied`](Recalled::Replied), but the value must be read first.
+    Unloaded(&'a Unloaded),
     /// The request was handled, and its entity was deleted later.
     Erased,
     /// The id is so old that a reply may have been removed.
@@ -65,7 +66,29 @@ pub(crate) enum Recalled<'a> {
 pub(crate) struct Batch {
     /// Time from which it is not needed, in milliseconds since 1970.
     until_ms: u64,
-    replies: Vec<Replied>,
+    replies: Vec<(RequestId, Value, Fingerprint)>,
+}
+
+#[derive(Debug, Clone)]
+enum Value {
+    Loaded(ByteBuf),
+    Unloaded(Box<Unloaded>),
+}
+
+impl Batch {
+    /// Drops the values above `loaded_max` bytes. Not those of [`Scope::once`](crate::Scope::once), which cannot wait.
+    fn new(name: &str, until_ms: u64, replies: Vec<Replied>, loaded_max: usize) -> Batch {
+        let mut shared_name = None::<Arc<str>>;
+        let replies = replies.into_iter().map(|Replied { request, reply, message, .. }| {
+            if reply.len() <= loaded_max || message.is_unknown() {
+                return (request, Value::Loaded(reply), message);
+            }
+            let batch = shared_name.get_or_insert_with(|| name.into()).clone();
+            let unloaded = Unloaded { batch, request, bytes: reply.len() };
+            (request, Value::Unloaded(Box::new(unloaded)), message)
+        });
+        Batch { until_ms, replies: replies.collect() }
+    }
 }
 
 /// The batches of a running entity.
@@ -75,13 +98,17 @@ pub(crate) struct Replies {
     valid_ms: u64,
     /// Additional time for which the reply to a request with a name is kept, in milliseconds.
     named_ms: u64,
+    /// See [`Readable::loaded_reply_max`].
+    loaded_max: usize,
     /// Each reply with the end of its batch, and its message.
-    moved: HashMap<RequestId, (u64, ByteBuf, Fingerprint)>,
+    moved: HashMap<RequestId, (u64, Value, Fingerprint)>,
     /// The highest id that was ever among them, as a number. Most new requests have a higher one, and need no search.
     highest: u128,
     /// Sorted by their ends.
     batches: VecDeque<Listed>,
+    /// Stored size of the batches, and the part of it that is not in memory.
     bytes: usize,
+    unloaded: usize,
     /// Number of batches that were ever added.
     added: u64,
     /// See [`Replies::keep_together`].
@@ -93,6 +120,7 @@ pub(crate) struct Replies {
 struct Listed {
     until_ms: u64,
     bytes: usize,
+    unloaded: usize,
     requests: Vec<RequestId>,
     /// Number of batches that were added before it.
     number: u64,
@@ -107,10 +135,12 @@ impl Replies {
         let mut replies = Replies {
             valid_ms,
             named_ms: 0,
+            loaded_max: usize::MAX,
             moved: HashMap::new(),
             highest: 0,
             batches: VecDeque::new(),
             bytes: 0,
+            unloaded: 0,
             added: 0,
             moves_all: false,
         };
@@ -123,43 +153,51 @@ impl Replies {
         Replies { named_ms, ..self }
     }
 
+    /// Sets the size in bytes above which the values of new batches leave the memory.
+    pub(crate) fn loaded_up_to(self, loaded_max: usize) -> Replies {
+        Replies { loaded_max, ..self }
+    }
+
     /// Returns the stored size in bytes of a state that needs as much memory as the batches. Their values stay encoded,
     /// so they do not expand like a state.
     pub(crate) fn weight(&self) -> usize {
         let entries = REPLY_BYTES * self.moved.len();
-        entries + self.bytes.saturating_sub(entries) / EXPANSION
-    }
-
-    /// Returns true if large values take a considerable part of a host with `memory` bytes.
-    #[inline]
-    pub(crate) fn are_large(&self, memory: usize) -> bool {
-        self.bytes > (memory / MEMORY_SHARE).max(LARGE_BYTES * self.moved.len())
+        entries + self.bytes.saturating_sub(entries + self.unloaded) / EXPANSION
     }
 
     fn add(&mut self, Batch { until_ms, replies }: Batch) {
-        let bytes = replies.iter().map(size).sum();
-        let requests = replies.iter().map(|replied| replied.request).collect();
-        self.bytes += bytes;
-        let position = self.batches.partition_point(|batch| batch.until_ms <= until_ms);
-        self.batches.insert(position, Listed { until_ms, bytes, requests, number: self.added });
-        self.added += 1;
-        for Replied { request, reply, message, .. } in replies {
+        let (mut bytes, mut unloaded) = (REPLY_BYTES * replies.len(), 0);
+        let requests = replies.iter().map(|(request, ..)| *request).collect();
+        for (request, value, message) in replies {
+            match &value {
+                Value::Loaded(reply) => bytes += reply.len(),
+                Value::Unloaded(reply) => unloaded += reply.bytes,
+            }
             self.highest = self.highest.max(request.to_bits());
-            if !reply.is_empty() || !self.moved.contains_key(&request) {
-                self.moved.insert(request, (until_ms, reply, message));
+            let is_begun = matches!(&value, Value::Loaded(reply) if reply.is_empty());
+            if !is_begun || !self.moved.contains_key(&request) {
+                self.moved.insert(request, (until_ms, value, message));
             }
         }
+        bytes += unloaded;
+        self.bytes += bytes;
+        self.unloaded += unloaded;
+        let position = self.batches.partition_point(|batch| batch.until_ms <= until_ms);
+        self.batches
+            .insert(position, Listed { until_ms, bytes, unloaded, requests, number: self.added });
+        self.added += 1;
     }
 
     /// Returns a copy without the batches, for [`roll_back`](Replies::roll_back).
     pub(crate) fn checkpoint(&self) -> Replies {
-        Replies { moved: HashMap::new(), batches: VecDeque::new(), bytes: 0, ..*self }
+        Replies { moved: HashMap::new(), batches: VecDeque::new(), bytes: 0, unloaded: 0, ..*self }
     }
 
     /// Removes the batches that were added since a checkpoint.
     pub(crate) fn roll_back(&mut self, checkpoint: &Replies) {
         for batch in self.batches.iter().filter(|batch| batch.number >= checkpoint.added) {
             self.bytes -= batch.bytes;
+            self.unloaded -= batch.unloaded;
             for request in &batch.requests {
                 self.moved.remove(request);
             }
@@ -169,8 +207,11 @@ impl Replies {
 
     fn expire(&mut self, now_ms: u64) {
         let is_over = |batch: &mut Listed| batch.until_ms < now_ms;
-        while let Some(Listed { bytes, requests, .. }) = self.batches.pop_front_if(is_over) {
+        while let Some(Listed { bytes, unloaded, requests, .. }) =
+            self.batches.pop_front_if(is_over)
+        {
             self.bytes -= bytes;
+            self.unloaded -= unloaded;
             for request in requests {
                 if self.moved.get(&request).is_some_and(|it| it.0 < now_ms) {
                     self.moved.remove(&request);
@@ -184,13 +225,16 @@ impl Replies {
         &'a self,
         record: &'a Record,
         request: RequestId,
-    ) -> Option<(&'a ByteBuf, &'a Fingerprint)> {
+    ) -> Option<(Recalled<'a>, &'a Fingerprint)> {
         let recent = record.replies.iter().rfind(|it| it.request == request);
         let moved = || {
             let moved = (request.to_bits() <= self.highest).then_some(&self.moved)?;
-            moved.get(&request).map(|(_, reply, message)| (reply, message))
+            moved.get(&request).map(|(_, value, message)| match value {
+                Value::Loaded(reply) => (Recalled::Replied(reply), message),
+                Value::Unloaded(reply) => (Recalled::Unloaded(reply), message),
+            })
         };
-        recent.map(|it| (&it.reply, &it.message)).or_else(moved)
+        recent.map(|it| (Recalled::Replied(&it.reply), &it.message)).or_else(moved)
     }
 
     /// Returns true if a different message was handled with this id.
@@ -214,12 +258,12 @@ impl Replies {
         self.expire(now_ms);
         let is_expired = |issued_ms: u64| issued_ms.abs_diff(now_ms) > self.valid_ms;
         match self.find(record, request).map(|(reply, _)| reply) {
-            Some(reply) if reply.is_empty() => Recalled::Begun,
-            Some(reply) if reply == ERASED => Recalled::Erased,
-            Some(reply) if let Some(first) = referent(reply) => {
-                self.find(record, first).map_or(Recalled::Erased, |it| Recalled::Replied(it.0))
+            Some(Recalled::Replied([])) => Recalled::Begun,
+            Some(Recalled::Replied(ERASED)) => Recalled::Erased,
+            Some(Recalled::Replied(reply)) if let Some(first) = referent(reply) => {
+                self.find(record, first).map_or(Recalled::Erased, |it| it.0)
             }
-            Some(reply) => Recalled::Replied(reply),
+            Some(reply) => reply,
             None if request.issued_ms().is_some_and(is_expired) => Recalled::Expired,
             None if self.bytes > MOVED_BYTES => Recalled::Full,
             None => Recalled::New,
@@ -318,7 +362,7 @@ impl Replies {
         let version = Version::fresh();
         let name = format!("{}{until_ms:020}-{version:?}", names.batches);
         let change = set(&name, version, encode_replies(&replies), None);
-        self.add(Batch { until_ms, replies });
+        self.add(Batch::new(&name, until_ms, replies, self.loaded_max));
         Some(change)
     }
 }
@@ -333,6 +377,7 @@ pub(crate) async fn read(
     storage: &dyn Storage,
     names: &Names,
     now_ms: u64,
+    loaded_max: usize,
 ) -> Result<Vec<Batch>, StorageError> {
     let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
     let mut most = FIRST_PAGE;
@@ -342,8 +387,9 @@ pub(crate) async fn read(
         most = (PAGE_BYTES / largest).clamp(1, PAGE);
         for entry in page.entries {
             let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
-            let (until_ms, replies) = batch.ok_or(StorageError::Damaged(entry.name))?;
-            batches.push(Batch { until_ms, replies });
+            let (until_ms, replies) =
+                batch.ok_or_else(|| StorageError::Damaged(entry.name.clone()))?;
+            batches.push(Batch::new(&entry.name, until_ms, replies, loaded_max));
         }
         match page.next {
             Some(next) => after = next,
@@ -520,6 +566,33 @@ mod tests {
             replies.move_excess(&names, &mut record);
         }
         assert!(record.replies.len() >= RECENT_MAX / 2);
+    }
+
+    #[test]
+    fn large_values_leave_the_memory_but_count_towards_the_limit() {
+        libproc::protocol! { protocol Printing { message Print {}; } }
+        let mut replies = Replies::new(VALID_MS, Vec::new()).loaded_up_to(10);
+        let (names, mut record, now_ms) = (Names::new("cart", "a"), Record::default(), 1 << 40);
+        let [small, large, sharing, next] = [(); 4].map(|()| RequestId::issued_at(now_ms));
+        let values = [vec![7; 10], vec![7; MOVED_BYTES], crate::forms::outcome::reference(large)];
+        for (request, reply) in [small, large].into_iter().zip(values.clone()) {
+            replies.remember(
+                &mut record,
+                (request, Some(Fingerprint::of(&Print {}))),
+                reply,
+                now_ms,
+            );
+        }
+        replies.remember(&mut record, (sharing, None), values[2].clone(), now_ms);
+        let batch = replies.move_all(&names, &mut record)[0].name().into();
+        let unloaded = Unloaded { batch, request: large, bytes: MOVED_BYTES };
+        assert_eq!(replies.recall(&record, small, now_ms), Recalled::Replied(&[7; 10]));
+        assert_eq!(replies.recall(&record, large, now_ms), Recalled::Unloaded(&unloaded));
+        assert_eq!(replies.recall(&record, sharing, now_ms), Recalled::Unloaded(&unloaded));
+        assert_eq!(replies.recall(&record, next, now_ms), Recalled::Full);
+        assert!(replies.weight() < 1000);
+        replies.expire(now_ms + VALID_MS + MARGIN_MS + 1);
+        assert_eq!((replies.bytes, replies.unloaded), (0, 0));
     }
 
     #[test]

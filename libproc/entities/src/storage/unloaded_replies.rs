@@ -1,0 +1,38 @@
+//! The large values of stored replies, which a running entity reads from their batch only for a repeated request.
+
+use std::sync::Arc;
+
+use delivery::RequestId;
+use libproc::AskError;
+
+use crate::forms::record::{Replied, decode};
+use crate::forms::value::Encoded;
+use crate::storage::entity_store::EntityStore;
+use crate::storage::erasing::ERASED;
+
+/// Maximum size in bytes of a method's stored reply that its entity keeps in memory.
+pub(crate) const LOADED_MAX: usize = 1 << 10;
+
+/// The place of a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Unloaded {
+    /// Name of the variable.
+    pub(crate) batch: Arc<str>,
+    pub(crate) request: RequestId,
+    pub(crate) bytes: usize,
+}
+
+impl EntityStore {
+    /// Reads a value. Fails with [`AskError::Lost`] if the caller should try again.
+    pub(crate) async fn load_reply(&self, Unloaded { batch, request, .. }: Unloaded) -> Encoded {
+        let memory = self.residents.reads.clone().reserve().await;
+        let entry = self.storage.get(&batch).await.ok().flatten().ok_or(AskError::Lost)?;
+        memory.finish(entry.value.len());
+        let replies: Vec<Replied> = decode(&entry.value).map_err(|_| AskError::Undecodable)?;
+        match replies.into_iter().rfind(|it| it.request == request && !it.reply.is_empty()) {
+            Some(replied) if replied.reply == ERASED => Err(AskError::Erased),
+            Some(replied) => Ok(replied.reply.into_vec()),
+            None => Err(AskError::Undecodable),
+        }
+    }
+}
