@@ -89,6 +89,10 @@ impl Shelf {
         text(0)
     }
 
+    pub fn review(&self, cx: &Cx<Self>, data: String) -> durable::Result<Promise<String>> {
+        Ok(cx.promise(Duration::from_secs(1), Failure::conflict(text(data.len() / 100))))
+    }
+
     /// Like an order that is delivered at once.
     pub fn take(&self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
         let reader = cx.promise(Duration::from_secs(100), Failure::conflict("no delivery"));
@@ -251,6 +255,7 @@ async fn mixed_clients_get_whole_responses_within_the_memory() {
         (100, "POST /shelf/KEY/put HTTP/1.1", small, 0),
         (30, "POST /shelf/KEY/page HTTP/1.1", "", TEXT),
         (30, "POST /shelf/KEY/wait HTTP/1.1", "", 0),
+        (100, "POST /shelf/KEY/review HTTP/1.1", &*large, TEXT / 100),
         (30, "GET /shelf/KEY/follow?bytes=100000 HTTP/1.0", "", 100_000),
         (100, "GET /spawned/KEY HTTP/1.1", "", 0),
         (30, "GET /events HTTP/1.1", "", 3 * TEXT),

@@ -59,8 +59,8 @@ fn copy_of(value: &Bytes, outcomes: &Outcomes, memory: usize) -> Option<Arc<Byte
 }
 
 impl Announced {
-    /// Keeps an outcome for one more caller, if a host with `memory` bytes has room. Otherwise the caller gets the stored
-    /// reply.
+    /// Keeps an outcome for one more caller, if a host with `memory` bytes has room. Otherwise the caller gets the
+    /// stored reply.
     pub(crate) fn add(
         self: &Arc<Self>,
         (node, memory): (&Node, usize),

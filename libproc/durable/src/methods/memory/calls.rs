@@ -2,8 +2,8 @@
 //!
 //! The size of a reply is unknown until it exists, possibly on another host. So a call reserves as much as the recent
 //! replies of its method have needed. Small calls reserve nothing. If the entity's host has seen larger replies, it
-//! returns the call, which then reserves more. A promise may be open for days, so its call reserves nothing until it
-//! has learned the size of the outcome.
+//! returns the call, which then reserves more. A promise may be open for days, so its call only counts its
+//! message until it has learned the size of the outcome.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,6 +21,8 @@ use crate::methods::failure::{Failure, Result};
 /// Number of copies that may exist of a message until it is stored, and of a reply until it has arrived.
 const MESSAGE_COPIES: usize = 16;
 const REPLY_COPIES: usize = 4;
+/// Number of copies of a message while its promise is open. The message is sent again every few seconds.
+const WAITING_COPIES: usize = 8;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
 /// Like [`WAIT`], for the outcome of a promise. Its entity keeps that for three minutes.
@@ -81,6 +83,8 @@ pub(crate) struct Expected {
     pub(crate) is_promise: bool,
     /// `None`: the call is small.
     reserved: Option<Reservation>,
+    /// The large message of a promise. `None`: the call has none.
+    waiting: Option<Reservation>,
     /// `None`: the call is not among the first ones of its method.
     first: Option<OwnedSemaphorePermit>,
 }
@@ -116,14 +120,24 @@ impl Expected {
                 .clone()
         };
         let (replies, is_promise) = (CALLER.try_with(find).ok(), method.promised.is_some());
-        let message_bytes = if replies.is_some() && !is_promise { message_bytes() } else { 0 };
+        let message_bytes = if replies.is_some() { message_bytes() } else { 0 };
         let is_read = method.is_read;
-        Expected { replies, message_bytes, is_read, is_promise, reserved: None, first: None }
+        Expected {
+            replies,
+            message_bytes,
+            is_read,
+            is_promise,
+            reserved: None,
+            waiting: None,
+            first: None,
+        }
     }
 
     /// Waits until the call may be sent.
     pub(crate) async fn admit(&mut self) -> Result {
-        if let (Some(replies), false) = (&self.replies, self.is_promise)
+        if self.is_promise {
+            self.waiting = count_waiting(std::mem::take(&mut self.message_bytes))?;
+        } else if let Some(replies) = &self.replies
             && (self.message_bytes >= LARGE || !(1..LARGE).contains(&replies.sizes.bytes()))
         {
             self.first = Box::pin(replies.await_first()).await;
@@ -171,6 +185,20 @@ impl Expected {
             Ok(())
         };
         CALLER.try_with(count).unwrap_or(Ok(()))
+    }
+}
+
+/// Counts the message of a promise, if it is large. Fails at once without room, because waiting could take days.
+fn count_waiting(message_bytes: usize) -> Result<Option<Reservation>> {
+    let Some(pool) = CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| message_bytes >= LARGE)
+    else {
+        return Ok(None);
+    };
+    let bytes = message_bytes * WAITING_COPIES;
+    if pool.fits(Use::Waiting, bytes) {
+        Ok(Some(pool.count(Use::Waiting, bytes)))
+    } else {
+        Err(exhausted())
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) enum Use {
     Request,
     /// The copies of a call and of its expected reply, on this host and on that of the entity.
     Handling,
+    /// The copies of a call while its promise is open, which can be for days.
+    Waiting,
     /// Replies, responses and events that wait for their client.
     Output,
 }
@@ -143,11 +145,12 @@ impl Ledger {
                 let has_room = own + expected.saturating_sub(reserve) <= room - room / 8;
                 !reading.is_critical() && (count < LONG_LIVED_MIN || has_room && percent < most)
             }
-            Use::Request | Use::Handling => {
+            Use::Request | Use::Handling | Use::Waiting => {
                 let Reading { percent, enforced_percent } = read();
                 let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
                 let safe = below(CRITICAL_PERCENT, enforced_percent);
-                let unreserved = (memory / 2 - reserve).saturating_sub(connections);
+                let waiting = self.bytes[Use::Waiting as usize];
+                let unreserved = (memory / 2 - reserve).saturating_sub(connections + waiting);
                 // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
                 let is_alone =
                     count == 0 && !self.has_backlog() && (output < LARGE || bytes <= safe);
@@ -173,7 +176,7 @@ fn of_connections(amounts: &[usize; USES]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::Use::{Call, Handling, Health, LongLived, Output, Request, Route};
+    use super::Use::{Call, Handling, Health, LongLived, Output, Request, Route, Waiting};
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -219,11 +222,19 @@ mod tests {
             (LongLived, CONNECTION, [1792, 1024, 0]),
             (Request, MIB, [96, 32, 1]),
             (Handling, 500 * MIB, [1, 1, 1]),
+            (Waiting, 8 * MIB, [12, 4, 1]),
             (Output, MIB, [20_000, 32, 16]),
         ] {
             let count = |percent| fill(&mut host(256, usize::MAX), purpose, bytes, percent);
             assert_eq!([10, 70, CRITICAL].map(count), expected, "{purpose:?}");
         }
+    }
+
+    #[test]
+    fn calls_that_wait_for_promises_leave_the_reserve_to_others() {
+        let mut host = host(256, usize::MAX);
+        fill(&mut host, Waiting, 8 * MIB, 10);
+        assert_eq!(fill(&mut host, Handling, MIB, 10), 32);
     }
 
     #[test]

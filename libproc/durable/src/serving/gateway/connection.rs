@@ -306,7 +306,7 @@ impl Connection {
                 self.has_unread_input.set(false);
                 // A promise may be open for days, so other requests must not wait for its memory.
                 if matches!(route, Route::Message { is_promise: true, .. }) {
-                    self.admit_long(CONNECTION + body.len())?;
+                    self.admit_long(CONNECTION)?;
                     _waiting = Some(self.socket.long_lived(CONNECTION));
                 } else {
                     _reserved = reserved;
