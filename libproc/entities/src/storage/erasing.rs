@@ -6,10 +6,11 @@ use state::{Change, Storage, StorageError, Version};
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
 use crate::node::joining::try_join_all;
 use crate::storage::entity_store::EntityStore;
+use crate::storage::replies::{FEW, next_page};
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.
 pub(crate) const ERASED: &[u8] = &[0xc1];
-/// Number of batches that are read or written at once.
+/// Maximum number of batches that are read or written at once.
 const PAGE: usize = 256;
 /// Maximum number of batches in the commit that deletes their entity. Bounds its duration.
 const ATOMIC_MAX: usize = 4096;
@@ -47,9 +48,10 @@ impl EntityStore {
     ) -> Result<Vec<Change>, StorageError> {
         let has_copy = deletion.iter().any(|change| change.name().starts_with("json/"));
         let can_be_refused = has_copy && self.read_constraints().await?.is_some();
-        let (mut next, mut erased) = (Some(String::new()), Vec::new());
+        let (mut next, mut most, mut erased) = (Some(String::new()), FEW, Vec::new());
         while let Some(after) = next {
-            let page = self.storage.page(&names.batches, &after, PAGE).await?;
+            let page = self.storage.page(&names.batches, &after, most).await?;
+            most = next_page(&page.entries).min(PAGE);
             for entry in page.entries {
                 let damaged = |_| StorageError::Damaged(entry.name.clone());
                 let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use delivery::RequestId;
 use futures_util::stream::{StreamExt as _, iter};
 use serde_bytes::ByteBuf;
-use state::{Change, Storage, StorageError, Version};
+use state::{Change, Entry, Storage, StorageError, Version};
 
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::outcome::referent;
@@ -40,9 +40,12 @@ const REPLY_BYTES: usize = 64;
 /// Number of batches that are listed at once, and that a sweep reads at once.
 const PAGE: usize = 1000;
 const READS: usize = 256;
-/// Number of batches that a starting entity reads first, and the intended size of its later pages in bytes.
-const FIRST_PAGE: usize = 4;
+/// Number of batches that are read at once if they may be large, and the intended size of a page in bytes.
+pub(crate) const FEW: usize = 4;
 const PAGE_BYTES: usize = 4 << 20;
+/// Ends the name of a batch with more than this number of bytes. Earlier releases ignore that end, and never write it.
+const LARGE: &str = "-large";
+const LARGE_BYTES: usize = 64 << 10;
 
 /// The stored status of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -360,8 +363,10 @@ impl Replies {
         let until_ms = replies.iter().map(|replied| self.end_of(replied)).max()?;
         record.batches_until_ms = record.batches_until_ms.max(until_ms);
         let version = Version::fresh();
-        let name = format!("{}{until_ms:020}-{version:?}", names.batches);
-        let change = set(&name, version, encode_replies(&replies), None);
+        let value = encode_replies(&replies);
+        let mark = if value.len() > LARGE_BYTES { LARGE } else { "" };
+        let name = format!("{}{until_ms:020}-{version:?}{mark}", names.batches);
+        let change = set(&name, version, value, None);
         self.add(Batch::new(&name, until_ms, replies, self.loaded_max));
         Some(change)
     }
@@ -372,6 +377,12 @@ fn until_of(name: &str) -> Option<u64> {
     name.rsplit_once('/')?.1.split_once('-')?.0.parse().ok()
 }
 
+/// Returns the number of an entity's batches to read after these. It grows slowly, because later ones may be larger.
+pub(crate) fn next_page(batches: &[Entry]) -> usize {
+    let largest = batches.iter().map(|entry| entry.value.len()).fold(1, usize::max);
+    (PAGE_BYTES / largest).min(4 * batches.len()).clamp(1, PAGE)
+}
+
 /// Reads the batches of an entity that are still needed, the oldest first.
 pub(crate) async fn read(
     storage: &dyn Storage,
@@ -380,11 +391,10 @@ pub(crate) async fn read(
     loaded_max: usize,
 ) -> Result<Vec<Batch>, StorageError> {
     let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
-    let mut most = FIRST_PAGE;
+    let mut most = FEW;
     loop {
         let page = storage.page(&names.batches, &after, most).await?;
-        let largest = page.entries.iter().map(|entry| entry.value.len()).fold(1, usize::max);
-        most = (PAGE_BYTES / largest).clamp(1, PAGE);
+        most = next_page(&page.entries);
         for entry in page.entries {
             let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
             let (until_ms, replies) =
@@ -421,12 +431,16 @@ pub(crate) async fn sweep(
     names.retain(|name| is_own(crate::forms::post::key_of(name)));
     let own = names.len();
     names.retain(|name| until_of(name).is_some_and(|until_ms| until_ms < now_ms));
-    let reads: Vec<_> = names.iter().map(|name| storage.get(name)).collect();
-    let (mut entries, mut changes) = (iter(reads).buffered(READS), Vec::new());
-    while let Some(entry) = entries.next().await {
-        changes.extend(
-            entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
-        );
+    let (large, small): (Vec<_>, Vec<_>) = names.iter().partition(|name| name.ends_with(LARGE));
+    let mut changes = Vec::new();
+    for names in large.chunks(FEW).chain([&small[..]]) {
+        let reads: Vec<_> = names.iter().map(|name| storage.get(name)).collect();
+        let mut entries = iter(reads).buffered(READS);
+        while let Some(entry) = entries.next().await {
+            changes.extend(
+                entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
+            );
+        }
     }
     let was_worthwhile = !changes.is_empty() && 4 * changes.len() >= own;
     if !changes.is_empty() {
@@ -586,6 +600,8 @@ mod tests {
         replies.remember(&mut record, (sharing, None), values[2].clone(), now_ms);
         let batch = replies.move_all(&names, &mut record)[0].name().into();
         let unloaded = Unloaded { batch, request: large, bytes: MOVED_BYTES };
+        assert!(unloaded.batch.ends_with(LARGE));
+        assert_eq!(until_of(&unloaded.batch), Some(now_ms + VALID_MS + MARGIN_MS));
         assert_eq!(replies.recall(&record, small, now_ms), Recalled::Replied(&[7; 10]));
         assert_eq!(replies.recall(&record, large, now_ms), Recalled::Unloaded(&unloaded));
         assert_eq!(replies.recall(&record, sharing, now_ms), Recalled::Unloaded(&unloaded));
@@ -593,6 +609,20 @@ mod tests {
         assert!(replies.weight() < 1000);
         replies.expire(now_ms + VALID_MS + MARGIN_MS + 1);
         assert_eq!((replies.bytes, replies.unloaded), (0, 0));
+    }
+
+    #[test]
+    fn pages_grow_slowly_and_only_while_batches_are_small() {
+        let batch = |bytes| Entry {
+            name: String::new(),
+            version: Version::fresh(),
+            value: vec![0; bytes].into(),
+        };
+        let next = |count, bytes| next_page(&vec![batch(bytes); count]);
+        assert_eq!(
+            [next(4, 100), next(500, 100), next(4, 2 << 20), next(1, 5 << 20)],
+            [16, PAGE, 2, 1]
+        );
     }
 
     #[test]
