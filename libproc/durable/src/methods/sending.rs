@@ -21,7 +21,7 @@ pub(crate) async fn send(
         match entities.send_call(key, ask, terms, expected.reply_bytes()).await {
             Err(EntityError::Ask(AskError::NeedsRoom(bytes))) => {
                 has_run = expected.is_promise;
-                // The client's limit for its wait also applies to the wait for memory.
+                // Allows status 202 for `Prefer: wait` while the call waits for memory.
                 terms.on_pending.inspect(|it| it.notify_one());
                 expected.enlarge(bytes).await?;
             }

@@ -263,7 +263,7 @@ impl<'a> Sending<'a> {
                 if is_final {
                     return Err(error);
                 }
-                // A caller that lacks memory would claim that the message was not handled.
+                // The message may have been handled. `NeedsRoom` could end in status 503, which says that it was not.
                 if self.request.is_some() && !awaits_promise && !error.is_unhandled() {
                     self.reply_room = None;
                 }

@@ -80,7 +80,7 @@ impl<A: Entity> Inner<A> {
             Recalled::Begun => Err(AskError::Interrupted),
             Recalled::Replied(reply) if require_value(reply).is_err() => Err(AskError::Undecodable),
             Recalled::Replied(reply) => decode(reply).map(Some).map_err(|_| AskError::Undecodable),
-            // Only if a handler has used the id of a method's call.
+            // Happens only if `Scope::once` gets the request id of an earlier call of a method.
             Recalled::Unloaded(_) => Err(AskError::IdReused),
             Recalled::Erased => Err(AskError::Erased),
             Recalled::Expired => Err(AskError::Expired),

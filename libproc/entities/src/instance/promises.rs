@@ -171,8 +171,8 @@ impl<A: Entity> Inner<A> {
         );
     }
 
-    /// Lets a repeated request wait for its promise, or gives it the outcome whose size it has learned. `None`: it has
-    /// neither.
+    /// Answers a repeated request whose promise is still open, or whose large outcome this host has kept for it.
+    /// Returns `None` for any other request.
     pub(crate) fn attach<M: Wire>(
         &mut self,
         request: RequestId,

@@ -13,10 +13,10 @@ use crate::storage::erasing::ERASED;
 /// Maximum size in bytes of a method's stored reply that its entity keeps in memory.
 pub(crate) const LOADED_MAX: usize = 1 << 10;
 
-/// The place of a value.
+/// Identifies a stored reply whose value is not in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unloaded {
-    /// Name of the variable.
+    /// Name of the batch that contains the value.
     pub(crate) batch: Arc<str>,
     pub(crate) request: RequestId,
     pub(crate) bytes: usize,
