@@ -12,8 +12,8 @@ use super::{Entity, Host};
 use crate::forms::post;
 use crate::routing::protocol::Wake;
 use crate::routing::{rendezvous, router};
-use crate::storage::replies::{self, Swept};
 use crate::storage::stuck::{STUCK, Work};
+use crate::storage::sweeping::{self, Swept};
 use crate::storage::{outcomes, published};
 
 /// Number of names that are listed at once, and the pause before the next ones. Bounds the load on the store.
@@ -205,11 +205,11 @@ impl Host {
             let (storage, from) = (&*entity_store.storage, (kind, position.as_str()));
             let now_ms = entity_store.now_ms();
             match sweep {
-                Sweep::Batches => replies::sweep(storage, from, now_ms, is_own).await,
+                Sweep::Batches => sweeping::sweep(storage, from, now_ms, is_own).await,
                 Sweep::Events => published::sweep(storage, from, is_own).await,
                 Sweep::Outcomes => outcomes::sweep(storage, from, is_own).await,
                 Sweep::Records => {
-                    replies::sweep_records(storage, from, now_ms, is_own, &readable).await
+                    sweeping::sweep_records(storage, from, now_ms, is_own, &readable).await
                 }
             }
         };

@@ -23,5 +23,6 @@ pub(crate) mod raising;
 pub(crate) mod replies;
 pub(crate) mod reply_share;
 pub(crate) mod stuck;
+pub(crate) mod sweeping;
 pub(crate) mod timer_index;
 pub(crate) mod unloaded_replies;

@@ -10,7 +10,7 @@ use crate::forms::outcome::{OUTCOMES, READERS};
 use crate::forms::post::{FAILED, Post, StoredPost, WORK, is_post, key_of};
 use crate::forms::record::{decode, encode};
 use crate::storage::entity_store::EntityStore;
-use crate::storage::replies::Swept;
+use crate::storage::sweeping::Swept;
 
 /// Timeout for reading an outcome. All other readers on the node wait for it.
 const READ: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use crate::forms::published::{
     EVENTS, OBSOLETE, Position, StoredEvent, deleted_name, event_name, stream_prefix,
 };
 use crate::forms::record::{self, Names, decode, encode, set};
-use crate::storage::replies::Swept;
+use crate::storage::sweeping::Swept;
 
 /// Maximum number of events that are removed in one commit.
 const REMOVED_MAX: usize = 256;

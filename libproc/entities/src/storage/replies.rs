@@ -1,4 +1,4 @@
-//! The replies to requests that are handled once. Performs no I/O, except for [`read`] and the sweeps.
+//! The replies to requests that are handled once. Performs no I/O, except for [`read`].
 //!
 //! The latest replies are in the record of their entity. Earlier ones, and those of a deleted entity, move to
 //! batches: variables named `replies/KIND/KEY/UNTIL-…` that never change. Hosts remove them after that time.
@@ -10,16 +10,14 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use delivery::RequestId;
-use futures_util::stream::{StreamExt as _, iter};
 use serde_bytes::ByteBuf;
 use state::{Change, Entry, Storage, StorageError, Version};
 
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::outcome::referent;
-use crate::forms::record::{BATCHES, Names, Record, Replied, decode, encode_replies, set};
-use crate::forms::stored_state::Readable;
+use crate::forms::record::{Names, Record, Replied, decode, encode_replies, set};
 use crate::node::passivation::EXPANSION;
-use crate::storage::erasing::{ERASED, commit_each};
+use crate::storage::erasing::ERASED;
 use crate::storage::unloaded_replies::Unloaded;
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
@@ -37,14 +35,13 @@ const ASKED_BYTES: usize = 1 << 10;
 const MOVED_BYTES: usize = 64 << 20;
 /// Size of a stored reply without its value, in bytes.
 const REPLY_BYTES: usize = 64;
-/// Number of batches that are listed at once, and that a sweep reads at once.
-const PAGE: usize = 1000;
-const READS: usize = 256;
+/// Number of batches that are listed at once.
+pub(crate) const PAGE: usize = 1000;
 /// Number of batches that are read at once if they may be large, and the intended size of a page in bytes.
 pub(crate) const FEW: usize = 4;
 const PAGE_BYTES: usize = 4 << 20;
 /// Ends the name of a batch with more than this number of bytes. Earlier releases ignore that end, and never write it.
-const LARGE: &str = "-large";
+pub(crate) const LARGE: &str = "-large";
 const LARGE_BYTES: usize = 64 << 10;
 
 /// The stored status of a request.
@@ -101,7 +98,7 @@ pub(crate) struct Replies {
     valid_ms: u64,
     /// Additional time for which the reply to a request with a name is kept, in milliseconds.
     named_ms: u64,
-    /// See [`Readable::loaded_reply_max`].
+    /// See [`loaded_reply_max`](crate::forms::stored_state::Readable::loaded_reply_max).
     loaded_max: usize,
     /// Each reply with the end of its batch, and its message.
     moved: HashMap<RequestId, (u64, Value, Fingerprint)>,
@@ -305,7 +302,7 @@ impl Replies {
         while record.replies.pop_front_if(is_over).is_some() {}
     }
 
-    fn end_of(&self, replied: &Replied) -> u64 {
+    pub(crate) fn end_of(&self, replied: &Replied) -> u64 {
         let kept_ms = self.valid_ms.saturating_add(MARGIN_MS);
         replied.at_ms.saturating_add(kept_ms)
     }
@@ -373,7 +370,7 @@ impl Replies {
 }
 
 /// Returns the end of the batch with this name.
-fn until_of(name: &str) -> Option<u64> {
+pub(crate) fn until_of(name: &str) -> Option<u64> {
     name.rsplit_once('/')?.1.split_once('-')?.0.parse().ok()
 }
 
@@ -406,84 +403,6 @@ pub(crate) async fn read(
             None => return Ok(batches),
         }
     }
-}
-
-/// The result of one step of a [`sweep`].
-pub(crate) struct Swept {
-    /// Position of the next step. `None`: all batches were seen.
-    pub(crate) next: Option<String>,
-    /// True if at least a quarter of the batches had expired. Continuing at once only then, as Redis does with its
-    /// keys, makes the work proportional to what is removed, and not to what is stored.
-    pub(crate) was_worthwhile: bool,
-}
-
-/// Looks at one page of the batches of a kind, and removes the expired ones of the keys for which `is_own` returns
-/// true.
-pub(crate) async fn sweep(
-    storage: &dyn Storage,
-    (kind, after): (&str, &str),
-    now_ms: u64,
-    is_own: impl Fn(&str) -> bool,
-) -> Result<Swept, StorageError> {
-    let prefix = format!("{BATCHES}{kind}/");
-    let mut names = storage.names_after(&prefix, after, PAGE).await?;
-    let next = names.get(PAGE - 1).cloned();
-    names.retain(|name| is_own(crate::forms::post::key_of(name)));
-    let own = names.len();
-    names.retain(|name| until_of(name).is_some_and(|until_ms| until_ms < now_ms));
-    let (large, small): (Vec<_>, Vec<_>) = names.iter().partition(|name| name.ends_with(LARGE));
-    let mut changes = Vec::new();
-    for names in large.chunks(FEW).chain([&small[..]]) {
-        let reads: Vec<_> = names.iter().map(|name| storage.get(name)).collect();
-        let mut entries = iter(reads).buffered(READS);
-        while let Some(entry) = entries.next().await {
-            changes.extend(
-                entry?.map(|entry| Change::Expunge { name: entry.name, expected: entry.version }),
-            );
-        }
-    }
-    let was_worthwhile = !changes.is_empty() && 4 * changes.len() >= own;
-    if !changes.is_empty() {
-        // Fails if another host has removed one of them. The others are removed next time.
-        storage.commit(changes).await?;
-    }
-    Ok(Swept { next, was_worthwhile })
-}
-
-/// Like [`sweep`], for the replies in the records of entities that are not running.
-pub(crate) async fn sweep_records(
-    storage: &dyn Storage,
-    (kind, after): (&str, &str),
-    now_ms: u64,
-    is_own: impl Fn(&str) -> bool,
-    readable: &Readable,
-) -> Result<Swept, StorageError> {
-    let page = storage.bounded_page(&Names::record(kind, ""), after, READS).await?;
-    let (replies, mut entries) = (Replies::new(readable.replies_ms, Vec::new()), page.entries);
-    entries.retain(|entry| is_own(crate::forms::post::key_of(&entry.name)));
-    let (mut changes, mut live_leases) = (Vec::new(), Vec::new());
-    for entry in &entries {
-        let Ok(mut record) = Record::from_bytes(&entry.value) else { continue };
-        let count = record.replies.len();
-        record.replies.retain(|replied| replies.end_of(replied) >= now_ms);
-        if record.replies.len() == count || readable.refuses(&record).is_some() {
-            continue;
-        }
-        // A new version of the record would fail the next write of a running entity.
-        if let Some(owner) = &record.owner {
-            if live_leases.contains(&owner.lease) {
-                continue;
-            }
-            if storage.get(&owner.lease).await?.is_some() {
-                live_leases.push(owner.lease.clone());
-                continue;
-            }
-        }
-        changes.push(set(&entry.name, Version::fresh(), record.to_bytes(), Some(entry.version)));
-    }
-    commit_each(storage, &changes).await?;
-    let was_worthwhile = !changes.is_empty() && 4 * changes.len() >= entries.len();
-    Ok(Swept { next: page.next, was_worthwhile })
 }
 
 #[cfg(test)]
