@@ -4,7 +4,7 @@ use std::future::IntoFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-use entities::__private::{Ask, Asked, Attempt, CallTerms, SendsCalls};
+use entities::__private::{Asked, Attempt, CallTerms, Detachable, SendsCalls};
 use entities::{Entity, RequestId};
 use futures_util::future::BoxFuture;
 use libproc::{Accepts, Wire};
@@ -164,7 +164,7 @@ async fn through_node(
     client: &Client,
     entities: &dyn SendsCalls,
     (kind, key): (&str, &str),
-    ask: &mut dyn Ask,
+    ask: &mut dyn Detachable,
     terms: CallTerms<'_>,
     is_promise: bool,
     expected: &mut Expected,

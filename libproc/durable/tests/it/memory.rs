@@ -79,6 +79,11 @@ impl Shelf {
         Ok(self.readers[self.readers.len() - 1])
     }
 
+    pub fn order_like(&mut self, cx: &Cx<Self>, data: String) -> durable::Result<Promise<String>> {
+        self.received += data.len();
+        self.order(cx)
+    }
+
     /// Resolves the orders if there are `count` of them. A later method then erases the stored results.
     pub fn deliver(&mut self, cx: &Cx<Self>, count: usize) -> String {
         if self.readers.len() < count {
@@ -302,12 +307,20 @@ async fn large_replies_after_a_small_one_stay_within_the_memory() {
 
 #[tokio::test]
 async fn callers_of_one_large_result_stay_within_the_memory_and_get_it_after_a_deletion() {
+    deliver_orders("POST /shelf/a/order HTTP/1.1", "").await;
+}
+
+#[tokio::test]
+async fn arguments_of_waiting_calls_can_exceed_the_memory() {
+    let body = format!(r#"{{"data":"{}"}}"#, text(2 * TEXT));
+    deliver_orders("POST /shelf/a/order_like HTTP/1.1", &body).await;
+}
+
+/// Lets 200 calls wait at the same time, and gives them a large result.
+async fn deliver_orders(head: &str, body: &str) {
     const CALLERS: usize = 200;
     let host = Host::start();
-    let order = async |_| {
-        let pause = Duration::from_millis(300);
-        host.response("POST /shelf/a/order HTTP/1.1", "", pause).await.len()
-    };
+    let order = async |_| host.response(head, body, Duration::from_millis(300)).await.len();
     let deliver = async {
         let (head, body) = ("POST /shelf/a/deliver HTTP/1.1", format!(r#"{{"count":{CALLERS}}}"#));
         while host.response(head, &body, Duration::ZERO).await.contains("incomplete") {}

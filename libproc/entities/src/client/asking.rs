@@ -2,6 +2,7 @@
 //!
 //! Only [`Asked`] depends on the type of the message, so the rest is not compiled again for each method of a program.
 
+use std::future::ready;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::num::NonZeroU8;
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use values::Purpose;
 
+use crate::client::outcomes::Detachable;
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::key::escape;
 use crate::forms::value;
@@ -58,7 +60,8 @@ pub trait Ask: Send {
 /// A message of the protocol `P`.
 #[doc(hidden)]
 pub struct Asked<P, M: Wire> {
-    message: M,
+    /// `None`: its promise is stored, so it is not sent again.
+    message: Option<M>,
     /// The JSON from which the message was decoded. `None`: it was created in Rust.
     json: Option<Bytes>,
     /// The message for other nodes. `None`: it was not needed yet.
@@ -72,18 +75,17 @@ impl<P, M: Wire> Asked<P, M> {
     /// Fails if another node would not get the same message, also if the entity runs on this one.
     pub fn new(message: M, json: Option<Bytes>) -> Result<Self, EntityError> {
         let body = if json.is_none() { verified(&message)? } else { None };
-        Ok(Asked { message, json, body, reply: None, of: PhantomData })
+        Ok(Asked { message: Some(message), json, body, reply: None, of: PhantomData })
     }
 
     /// Encodes a message from JSON. The receiver decodes that too, because `Serialize` may omit a part of it.
-    fn body_with(&self, json: &[u8], is_repeated: bool) -> Option<Vec<u8>> {
-        let encoded = values::encode(&self.message, Purpose::Arguments).ok();
+    fn body_with(message: &M, json: &[u8], is_repeated: bool) -> Option<Vec<u8>> {
+        let encoded = values::encode(message, Purpose::Arguments).ok();
         if !M::IS_VERIFIED {
             return encoded.filter(|body| !values::is_extended(body));
         }
         // With a random default, a repeat would be refused as another request with the same id.
-        let differs =
-            |again: M| Fingerprint::of(&again).differs_from(&Fingerprint::of(&self.message));
+        let differs = |again: M| Fingerprint::of(&again).differs_from(&Fingerprint::of(message));
         if encoded.is_some() && is_repeated && serde_json::from_slice(json).is_ok_and(differs) {
             return encoded;
         }
@@ -116,22 +118,39 @@ impl<P: Accepts<M>, M: Wire + Clone> Ask for Asked<P, M> {
         to: &Upid,
         request: Request<'_>,
     ) -> BoxFuture<'_, Result<(), AskError>> {
+        let Some(message) = &self.message else { return Box::pin(ready(Err(AskError::Expired))) };
         if let (Some(json), None) = (&self.json, &self.body)
             && to.address() != node.address()
         {
-            self.body = self.body_with(json, request.tags.request.is_some());
+            self.body = Self::body_with(message, json, request.tags.request.is_some());
         }
         // A caller on the entity's node gets the original reply, unless it is a stored one.
         let is_copied = request.tags.request.is_some() || to.address() != node.address();
         let tags = Tags { needs_json: self.json.is_some() && is_copied, ..request.tags };
         let request = Request { body: self.body.as_deref(), tags, ..request };
-        let asked = node.request(&Pid::<P>::assume(to.clone()), self.message.clone(), request);
+        let asked = node.request(&Pid::<P>::assume(to.clone()), message.clone(), request);
         let place = &mut self.reply;
         Box::pin(asked.map_ok(move |reply| *place = Some(reply)))
     }
 
     fn keep_panicked(&self, node: &Node, to: &Upid) {
-        node.keep_panicked(to, &self.message);
+        if let Some(message) = &self.message {
+            node.keep_panicked(to, message);
+        }
+    }
+}
+
+impl<P: Accepts<M>, M: Wire + Clone> Detachable for Asked<P, M> {
+    fn drop_message(&mut self) {
+        (self.message, self.json, self.body) = (None, None, None);
+    }
+
+    fn set_reply(&mut self, encoded: &[u8]) -> Result<(), AskError> {
+        let Ok(reply) = values::decode(value::decodable(encoded, false)?) else {
+            return Err(AskError::Undecodable);
+        };
+        self.reply = Some(reply);
+        Ok(())
     }
 }
 
@@ -195,6 +214,10 @@ impl<'a> Sending<'a> {
 
     pub(crate) fn expecting(self, reply_bytes: Option<usize>) -> Sending<'a> {
         Sending { reply_room: reply_bytes.and_then(reply_sizes::room), ..self }
+    }
+
+    pub(crate) fn until_stored(self) -> Sending<'a> {
+        Sending { reply_room: reply_sizes::UNTIL_STORED, ..self }
     }
 
     /// Returns the terms of the next attempt.

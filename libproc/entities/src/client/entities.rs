@@ -10,7 +10,8 @@ use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::client::asking::{Ask, Asked, Sending, is_panic, is_unhandled, verified};
+use crate::client::asking::{Asked, Sending, is_panic, is_unhandled, verified};
+use crate::client::outcomes::{Detachable, await_outcome};
 use crate::forms::key::{escape, unescape};
 use crate::instance::entity::Entity;
 use crate::routing::error::EntityError;
@@ -263,6 +264,18 @@ pub struct CallTerms<'a> {
     pub on_pending: Option<&'a Notify>,
 }
 
+/// The part of a call that is sent. A call of a promise with large arguments has two parts.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CallPart {
+    Whole,
+    /// Fails with `NeedsRoom` once the promise is stored, unless it has a small outcome already.
+    Arguments,
+    /// Waits for the stored promise, and needs no message.
+    Outcome,
+}
+
 /// [`Entities`] of any kind.
 #[doc(hidden)]
 pub trait SendsCalls: Sync {
@@ -270,8 +283,9 @@ pub trait SendsCalls: Sync {
     fn send_call<'a>(
         &'a self,
         key: &'a str,
-        ask: &'a mut dyn Ask,
+        ask: &'a mut dyn Detachable,
         terms: CallTerms<'a>,
+        part: CallPart,
         reply_bytes: Option<usize>,
     ) -> BoxFuture<'a, Result<(), EntityError>>;
 }
@@ -280,15 +294,24 @@ impl<A: Entity> SendsCalls for Entities<A> {
     fn send_call<'a>(
         &'a self,
         key: &'a str,
-        ask: &'a mut dyn Ask,
+        ask: &'a mut dyn Detachable,
         terms: CallTerms<'a>,
+        part: CallPart,
         reply_bytes: Option<usize>,
     ) -> BoxFuture<'a, Result<(), EntityError>> {
-        let sending = match terms.request {
+        let request = terms.request.map(|request| of_message(request, ask.name()));
+        let sending = match request {
             _ if terms.is_read => Sending::repeated(None, A::METHODS.is_some()),
             None => Sending::within(WITHIN),
-            Some(request) => Sending::once::<A>(of_message(request, ask.name()), ask.name()),
+            Some(request) => Sending::once::<A>(request, ask.name()),
         };
-        sending.notifying(terms.on_pending).expecting(reply_bytes).send(&self.router, key, ask)
+        let sending = sending.notifying(terms.on_pending).expecting(reply_bytes);
+        match (part, request) {
+            (CallPart::Arguments, Some(_)) => sending.until_stored().send(&self.router, key, ask),
+            (CallPart::Outcome, Some(request)) => {
+                await_outcome(sending, &self.router, (key, request), ask)
+            }
+            (CallPart::Whole, _) | (_, None) => sending.send(&self.router, key, ask),
+        }
     }
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod asking;
 pub(crate) mod entities;
+pub(crate) mod outcomes;
 pub(crate) mod single;
 pub(crate) mod subscribing;

@@ -10,8 +10,9 @@ use super::{Entity, Host};
 use crate::forms::record::Names;
 use crate::instance::direct::HostRequest;
 use crate::routing::protocol::{
-    Admission, Admit, CountSubscribers, Find, IsRunning, Join, Joined, KeepRunning, Leave,
-    ListKeys, NotStarted, OpenOutbox, Progress, Reindex, ReportStatus, ReportTask, ToWorker, Work,
+    Admission, Admit, AwaitOutcome, CountSubscribers, Find, IsRunning, Join, Joined, KeepRunning,
+    Leave, ListKeys, NotStarted, OpenOutbox, Progress, Reindex, ReportStatus, ReportTask, ToWorker,
+    Work,
 };
 use crate::storage::opening::Takeover;
 
@@ -107,4 +108,4 @@ macro_rules! pass_on {
 
 pass_on!(OpenOutbox -> Upid, Join -> Joined, Leave -> (), CountSubscribers -> u64);
 pass_on!(Progress -> Option<ByteBuf>, Admit -> Admission, Reindex -> (), ReportTask -> (), Work -> ToWorker);
-pass_on!(ReportStatus -> bool);
+pass_on!(ReportStatus -> bool, AwaitOutcome -> ByteBuf);

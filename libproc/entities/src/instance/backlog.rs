@@ -30,6 +30,8 @@ pub(crate) struct Backlog<A: Entity> {
     askers: SortedMap<u128, Vec<Asker>>,
     /// The requests whose askers were last told to repeat them, and have not done so yet.
     returning: SortedSet<u128>,
+    /// The requests whose askers were told that their promise is stored, and have not asked for its outcome yet.
+    acknowledged: SortedSet<u128>,
 }
 
 impl<A: Entity> Backlog<A> {
@@ -39,6 +41,7 @@ impl<A: Entity> Backlog<A> {
             queued: VecDeque::new(),
             askers: SortedMap::new(),
             returning: SortedSet::new(),
+            acknowledged: SortedSet::new(),
         }
     }
 
@@ -79,6 +82,7 @@ impl<A: Entity> Backlog<A> {
 
     pub(crate) fn add_asker(&mut self, request: RequestId, asker: Asker) {
         self.returning.remove(&request.to_bits());
+        self.take_acknowledged(request);
         self.askers.entry(request.to_bits()).or_default().push(asker);
     }
 
@@ -99,6 +103,15 @@ impl<A: Entity> Backlog<A> {
     /// Returns true if the asker of a request is about to repeat it, and forgets that.
     pub(crate) fn take_returning(&mut self, request: RequestId) -> bool {
         self.returning.remove(&request.to_bits())
+    }
+
+    pub(crate) fn acknowledge(&mut self, request: RequestId) {
+        self.acknowledged.insert(request.to_bits());
+    }
+
+    /// Returns true if the asker of a request is about to ask for its outcome, and forgets that.
+    pub(crate) fn take_acknowledged(&mut self, request: RequestId) -> bool {
+        self.acknowledged.remove(&request.to_bits())
     }
 
     pub(crate) fn take_askers(&mut self, request: RequestId) -> Vec<Asker> {

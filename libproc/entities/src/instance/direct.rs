@@ -12,8 +12,8 @@ use crate::instance::transaction::Returned;
 use crate::instance::writing::HELD_MAX;
 use crate::node::history::Cause;
 use crate::routing::protocol::{
-    Admission, Admit, CountSubscribers, Join, Joined, Leave, OpenOutbox, Progress, Reindex,
-    ReportStatus, ReportTask, ToWorker, Work,
+    Admission, Admit, AwaitOutcome, CountSubscribers, Join, Joined, Leave, OpenOutbox, Progress,
+    Reindex, ReportStatus, ReportTask, ToWorker, Work,
 };
 
 /// A request of the host, with the place for its answer.
@@ -28,6 +28,7 @@ pub(crate) enum HostRequest {
     ReportStatus(ReportStatus, Answer<bool>),
     Work(Work, Answer<ToWorker>),
     CountSubscribers(CountSubscribers, Answer<u64>),
+    AwaitOutcome(AwaitOutcome, Answer<ByteBuf>),
 }
 
 /// The receiver of the result of a direct call.
@@ -76,6 +77,10 @@ impl<A: Entity> Shell<A> {
     pub(crate) fn handle_request(&mut self, request: HostRequest, ctx: &mut Context<Self>) {
         self.create_record(ctx);
         match request {
+            // An entity that closes can still resolve a promise.
+            HostRequest::AwaitOutcome(awaited, answer) => {
+                self.inner.attach_by_id(&awaited, answer, ctx)
+            }
             _ if self.inner.life.is_closing() => {}
             HostRequest::OpenOutbox(open, answer) => {
                 answer.send(self.inner.open_outbox(open.feed, ctx))

@@ -9,6 +9,7 @@ use libproc::prelude::*;
 use libproc::{Node, Soon};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_bytes::ByteBuf;
 use values::{Purpose, decode};
 
 use crate::forms::fingerprint::Fingerprint;
@@ -31,11 +32,20 @@ pub(crate) struct Asker {
 }
 
 impl Asker {
+    /// Returns an asker that decodes the reply itself.
+    pub(crate) fn of_bytes(answer: Answer<ByteBuf>, room: Option<NonZeroU8>) -> Asker {
+        let send = |reply: &Encoded| match reply.clone() {
+            Ok(reply) => answer.send(reply.into()),
+            Err(error) => answer.fail(error),
+        };
+        Asker { send: Box::new(send), room }
+    }
+
     pub(crate) fn send(self, reply: &Encoded) {
         (self.send)(reply);
     }
 
-    fn load(self, node: &Node, store: Arc<EntityStore>, reply: Unloaded) {
+    pub(crate) fn load(self, node: &Node, store: Arc<EntityStore>, reply: Unloaded) {
         match reply_sizes::check(reply.bytes, self.room) {
             Ok(()) => drop(spawn_worker(
                 node,

@@ -2,7 +2,8 @@
 //!
 //! Nothing waits in the entity for long. A caller gets [`AskError::Pending`] every few seconds, and then repeats its
 //! request, which finds the open promise or its stored outcome on any instance. A caller that has reserved too little
-//! memory for the outcome gets [`AskError::NeedsRoom`], and repeats its request too.
+//! memory for the outcome gets [`AskError::NeedsRoom`], and repeats its request too. A caller with large arguments
+//! [repeats only the id](crate::client::outcomes).
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use libproc::Soon;
 use libproc::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_bytes::ByteBuf;
 use small_code::SortedMap;
 
 use crate::forms::fingerprint::Fingerprint;
@@ -21,12 +23,14 @@ use crate::forms::timer_action::{Task, TimerAction};
 use crate::forms::timing::Due;
 use crate::forms::work::{Call, StoredWork, name};
 use crate::instance::entity::Entity;
+use crate::instance::kind::has_promises;
 use crate::instance::limits::shared_outcomes;
 use crate::instance::method::Effect;
 use crate::instance::once::{Asker, asker};
 use crate::instance::origin::Origin;
 use crate::instance::shell::{Inner, Shell};
 use crate::node::reply_sizes;
+use crate::routing::protocol::AwaitOutcome;
 use crate::storage::journal::Journal;
 use crate::storage::replies::Recalled;
 
@@ -129,7 +133,9 @@ impl<A: Entity> Inner<A> {
             let stored = if first == request { reply.to_vec() } else { outcome::reference(first) };
             self.remember_first(request, message.clone(), stored);
             self.hold(ctx, move |inner, ctx| {
-                if inner.backlog.take_returning(request) && reply.len() > reply_sizes::SMALL {
+                let is_returning =
+                    inner.backlog.take_returning(request) && reply.len() > reply_sizes::SMALL;
+                if inner.backlog.take_acknowledged(request) || is_returning {
                     inner.announce((request, &message), &reply, ctx);
                 }
                 for asker in inner.backlog.take_askers(request) {
@@ -163,12 +169,9 @@ impl<A: Entity> Inner<A> {
     ) {
         let (store, caller) =
             (self.site.store(), (A::KIND, self.site.unescaped_key().clone(), request));
-        store.announced.add(
-            (ctx.node(), store.residents.limit()),
-            caller,
-            message.clone(),
-            outcome,
-        );
+        // A deletion that has begun erases the stored outcome, so the copy is needed whatever its size.
+        let memory = if self.journal.is_deleted() { usize::MAX } else { store.residents.limit() };
+        store.announced.add((ctx.node(), &store.storage, memory), caller, message.clone(), outcome);
     }
 
     /// Answers a repeated request whose promise is still open, or whose large outcome this host has kept for it.
@@ -191,12 +194,62 @@ impl<A: Entity> Inner<A> {
             return Some(Later::failed(AskError::IdReused));
         }
         let (asker, later) = asker(false, room);
-        self.await_outcome(request, asker, ctx);
+        if room == reply_sizes::UNTIL_STORED {
+            self.hold(ctx, move |inner, ctx| inner.await_outcome(request, asker, ctx));
+        } else {
+            self.await_outcome(request, asker, ctx);
+        }
         Some(later)
     }
 
-    /// Gives an asker the outcome of an open promise, or [`AskError::Pending`] after a while.
+    /// Like [`attach`](Inner::attach), for a caller that has dropped its message.
+    pub(crate) fn attach_by_id(
+        &mut self,
+        &AwaitOutcome { request, room, .. }: &AwaitOutcome,
+        answer: Answer<ByteBuf>,
+        ctx: &mut Context<Shell<A>>,
+    ) {
+        if const { !has_promises::<A>() } {
+            return answer.fail(AskError::NotAccepted);
+        }
+        self.activity.note_use();
+        let asker = Asker::of_bytes(answer, room);
+        match self.journal.promised_message(request) {
+            Some(_) => self.await_outcome(request, asker, ctx),
+            None => self.hold(ctx, move |inner, ctx| inner.send_outcome(request, asker, ctx)),
+        }
+    }
+
+    /// Gives an asker the stored outcome of a promise that has ended.
+    fn send_outcome(&mut self, request: RequestId, asker: Asker, ctx: &Context<Shell<A>>) {
+        let (store, room) = (self.site.store(), asker.room);
+        let caller = (A::KIND, self.site.unescaped_key().clone(), request);
+        let outcome = match store.announced.fetch(caller, &Fingerprint::default, room) {
+            Some(outcome) => outcome,
+            None if self.is_over() => Err(AskError::NoProcess),
+            None => match self.journal.recall(request, self.site.now_ms()) {
+                Recalled::Unloaded(reply) => {
+                    return asker.load(ctx.node(), store.clone(), reply.clone());
+                }
+                Recalled::Replied(reply) => {
+                    reply_sizes::check(reply.len(), room).map(|()| reply.to_vec())
+                }
+                Recalled::Erased => Err(AskError::Erased),
+                Recalled::New | Recalled::Full | Recalled::Begun | Recalled::Expired => {
+                    Err(AskError::Expired)
+                }
+            },
+        };
+        asker.send(&outcome);
+    }
+
+    /// Gives an asker the outcome of an open promise, or [`AskError::Pending`] after a while. An asker that only waits
+    /// until the promise is stored gets its answer at once.
     fn await_outcome(&mut self, request: RequestId, asker: Asker, ctx: &mut Context<Shell<A>>) {
+        if asker.room == reply_sizes::UNTIL_STORED {
+            self.backlog.acknowledge(request);
+            return asker.send(&Err(AskError::NeedsRoom(0)));
+        }
         if !self.backlog.has_any_askers() {
             ctx.after(WAIT, |shell, _| {
                 shell

@@ -1,6 +1,5 @@
 //! The resources that the entities of a node share: clock, memory, metrics and background work.
 
-pub(crate) mod announced;
 pub(crate) mod attempts;
 pub(crate) mod background;
 pub(crate) mod clock;

@@ -11,6 +11,8 @@ use libproc::AskError;
 
 /// Size in bytes up to which a reply needs no reservation.
 pub(crate) const SMALL: usize = 32 << 10;
+/// The [`room`] of a call that only creates its promise, and then [waits by its id](crate::client::outcomes).
+pub(crate) const UNTIL_STORED: Option<NonZeroU8> = Some(NonZeroU8::MIN);
 
 /// The recent replies of one method.
 #[derive(Debug, Default)]
@@ -42,7 +44,7 @@ impl ReplySizes {
 pub(crate) fn check(bytes: usize, room: Option<NonZeroU8>) -> Result<(), AskError> {
     let bytes = bytes.min(1 << 31);
     match room {
-        Some(room) if bytes > 1 << room.get() => Err(AskError::NeedsRoom(bytes as u32)),
+        Some(room) if bytes > SMALL.max(1 << room.get()) => Err(AskError::NeedsRoom(bytes as u32)),
         _ => Ok(()),
     }
 }

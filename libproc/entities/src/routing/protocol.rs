@@ -1,8 +1,10 @@
 //! Messages to the hosts of entities, and to the feeds of their subscribers.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU8;
 use std::time::Duration;
 
+use delivery::RequestId;
 use libproc::{AskError, Upid, protocol};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -73,6 +75,9 @@ protocol! {
         /// Passes on the encoded status of a task, and replies when it is stored. Returns false if the entity has one
         /// with a later `time_ms`. Only sent at level 4.
         message ReportStatus { key: String, id: String, status: ByteBuf, time_ms: u64 } -> bool;
+        /// Returns the encoded outcome of the promise that this request has created. Fails like a repeat of that
+        /// request with this [`room`](crate::node::reply_sizes::room).
+        message AwaitOutcome { key: String, request: RequestId, room: Option<NonZeroU8> } -> ByteBuf;
     }
 }
 

@@ -256,7 +256,7 @@ impl Router {
         first.is_none_or(|first| first == self.node.address())
     }
 
-    fn host(&self, address: SocketAddr) -> Result<Pid<Hosting>, AskError> {
+    pub(crate) fn host(&self, address: SocketAddr) -> Result<Pid<Hosting>, AskError> {
         let upid = Upid::new(&self.group, address);
         upid.map(Pid::assume).map_err(|_| AskError::NoProcess)
     }

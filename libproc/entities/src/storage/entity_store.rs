@@ -12,7 +12,6 @@ use state::Storage;
 
 use crate::forms::level::SharedLevel;
 use crate::forms::lost_values::Accepted;
-use crate::node::announced::Announced;
 use crate::node::attempts::Attempts;
 use crate::node::clock::Clock;
 use crate::node::history::{Cause, Happened, History};
@@ -21,6 +20,7 @@ use crate::node::passivation::Residents;
 use crate::routing::feed::Feeds;
 use crate::routing::followers::Watched;
 use crate::routing::router::Router;
+use crate::storage::announced::Announced;
 use crate::storage::constraints::Constraints;
 use crate::storage::lease::Sightings;
 use crate::storage::opening::Removed;

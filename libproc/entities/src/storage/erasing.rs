@@ -5,6 +5,7 @@ use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
 use crate::node::joining::try_join_all;
+use crate::storage::announced::Erasure;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::replies::{FEW, next_page};
 
@@ -40,11 +41,13 @@ impl Erase {
 impl EntityStore {
     /// Erases values in the stored batches of an entity, before the commit that deletes it. If the storage can refuse
     /// that `deletion`, adds the changes to it instead, and returns those that must follow it because they do not fit.
+    /// Batches whose outcomes are still awaited go to `postponed`.
     pub(crate) async fn erase_batches(
         &self,
         erase: Erase,
         names: &Names,
         deletion: &mut Vec<Change>,
+        postponed: &mut Vec<Erasure>,
     ) -> Result<Vec<Change>, StorageError> {
         let has_copy = deletion.iter().any(|change| change.name().starts_with("json/"));
         let can_be_refused = has_copy && self.read_constraints().await?.is_some();
@@ -57,7 +60,14 @@ impl EntityStore {
                 let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;
                 if erase.apply(replies.iter_mut()) {
                     let value = encode_replies(&replies);
-                    erased.push(set(&entry.name, Version::fresh(), value, Some(entry.version)));
+                    let change = set(&entry.name, Version::fresh(), value, Some(entry.version));
+                    let requests =
+                        replies.iter().map(|replied| replied.request.to_bits()).collect();
+                    let erasure = Erasure { requests, change };
+                    match self.announced.delays(&erasure) {
+                        true => postponed.push(erasure),
+                        false => erased.push(erasure.change),
+                    }
                 }
             }
             if !can_be_refused {

@@ -1,6 +1,7 @@
 //! Reads and commits the stored forms on any [`Storage`](state::Storage), under a lease.
 
 pub(crate) mod abandoning;
+pub(crate) mod announced;
 pub(crate) mod builds;
 pub(crate) mod catalog;
 pub(crate) mod checked_builds;

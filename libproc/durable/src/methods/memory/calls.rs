@@ -2,8 +2,8 @@
 //!
 //! The size of a reply is unknown until it exists, possibly on another host. So a call reserves as much as the recent
 //! replies of its method have needed. Small calls reserve nothing. If the entity's host has seen larger replies, it
-//! returns the call, which then reserves more. A promise may be open for days, so its call only counts its
-//! message until it has learned the size of the outcome.
+//! returns the call, which then reserves more. A promise may be open for days, so its call reserves nothing from
+//! the time when the promise is stored until it has learned the size of the outcome.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,8 +21,6 @@ use crate::methods::failure::{Failure, Result};
 /// Number of copies that may exist of a message until it is stored, and of a reply until it has arrived.
 const MESSAGE_COPIES: usize = 16;
 const REPLY_COPIES: usize = 4;
-/// Number of copies of a message while its promise is open. The message is sent again every few seconds.
-const WAITING_COPIES: usize = 8;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
 /// Like [`WAIT`], for the outcome of a promise. Its entity keeps that for three minutes.
@@ -83,8 +81,6 @@ pub(crate) struct Expected {
     pub(crate) is_promise: bool,
     /// `None`: the call is small.
     reserved: Option<Reservation>,
-    /// The large message of a promise. `None`: the call has none.
-    waiting: Option<Reservation>,
     /// `None`: the call is not among the first ones of its method.
     first: Option<OwnedSemaphorePermit>,
 }
@@ -120,30 +116,27 @@ impl Expected {
                 .clone()
         };
         let (replies, is_promise) = (CALLER.try_with(find).ok(), method.promised.is_some());
-        let message_bytes = if replies.is_some() { message_bytes() } else { 0 };
+        let message_bytes = if replies.is_some() || is_promise { message_bytes() } else { 0 };
         let is_read = method.is_read;
-        Expected {
-            replies,
-            message_bytes,
-            is_read,
-            is_promise,
-            reserved: None,
-            waiting: None,
-            first: None,
-        }
+        Expected { replies, message_bytes, is_read, is_promise, reserved: None, first: None }
     }
 
     /// Waits until the call may be sent.
     pub(crate) async fn admit(&mut self) -> Result {
-        if self.is_promise {
-            self.waiting = count_waiting(std::mem::take(&mut self.message_bytes))?;
-        } else if let Some(replies) = &self.replies
-            && (self.message_bytes >= LARGE || !(1..LARGE).contains(&replies.sizes.bytes()))
-        {
-            self.first = Box::pin(replies.await_first()).await;
+        let Some(replies) = &self.replies else { return Ok(()) };
+        let expects_small = self.is_promise || (1..LARGE).contains(&replies.sizes.bytes());
+        if self.message_bytes >= LARGE || !expects_small {
+            if !self.is_promise {
+                self.first = Box::pin(replies.await_first()).await;
+            }
             self.reserved = Box::pin(replies.reserve(self.message_bytes, 0, WAIT)).await?;
         }
         Ok(())
+    }
+
+    /// Returns true if the call must drop its message before it waits for its promise.
+    pub(crate) fn is_large_promise(&self) -> bool {
+        self.is_promise && self.message_bytes >= LARGE
     }
 
     /// Returns the size of the reply for which memory is reserved. `None`: the call does not count.
@@ -152,12 +145,13 @@ impl Expected {
         self.replies.as_ref().map(|_| reserved)
     }
 
-    /// Waits until there is room for the larger reply that the entity's host expects.
+    /// Waits until there is room for the larger reply that the entity's host expects. 0 bytes: a promise is open.
     pub(crate) async fn enlarge(&mut self, bytes: u32) -> Result {
         self.reserved = None; // otherwise calls could wait for each other
-        if let Some(replies) = &self.replies {
-            let wait = if self.is_promise { OUTCOME_WAIT } else { WAIT };
-            let reserved = Box::pin(replies.reserve(self.message_bytes, bytes as usize, wait));
+        if let (Some(replies), 1..) = (&self.replies, bytes) {
+            let (message_bytes, wait) =
+                if self.is_promise { (0, OUTCOME_WAIT) } else { (self.message_bytes, WAIT) };
+            let reserved = Box::pin(replies.reserve(message_bytes, bytes as usize, wait));
             let text = "the promise has ended, but this host lacks the memory for its result";
             let failure = |it| if self.is_promise { Failure::unknown(text) } else { it };
             self.reserved = reserved.await.map_err(failure)?;
@@ -185,20 +179,6 @@ impl Expected {
             Ok(())
         };
         CALLER.try_with(count).unwrap_or(Ok(()))
-    }
-}
-
-/// Counts the message of a promise, if it is large. Fails at once without room, because waiting could take days.
-fn count_waiting(message_bytes: usize) -> Result<Option<Reservation>> {
-    let Some(pool) = CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| message_bytes >= LARGE)
-    else {
-        return Ok(None);
-    };
-    let bytes = message_bytes * WAITING_COPIES;
-    if pool.fits(Use::Waiting, bytes) {
-        Ok(Some(pool.count(Use::Waiting, bytes)))
-    } else {
-        Err(exhausted())
     }
 }
 

@@ -38,8 +38,6 @@ pub(crate) enum Use {
     Request,
     /// The copies of a call and of its expected reply, on this host and on that of the entity.
     Handling,
-    /// The copies of a call while its promise is open, which can be for days.
-    Waiting,
     /// Replies, responses and events that wait for their client.
     Output,
 }
@@ -145,12 +143,11 @@ impl Ledger {
                 let has_room = own + expected.saturating_sub(reserve) <= room - room / 8;
                 !reading.is_critical() && (count < LONG_LIVED_MIN || has_room && percent < most)
             }
-            Use::Request | Use::Handling | Use::Waiting => {
+            Use::Request | Use::Handling => {
                 let Reading { percent, enforced_percent } = read();
                 let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
                 let safe = below(CRITICAL_PERCENT, enforced_percent);
-                let waiting = self.bytes[Use::Waiting as usize];
-                let unreserved = (memory / 2 - reserve).saturating_sub(connections + waiting);
+                let unreserved = (memory / 2 - reserve).saturating_sub(connections);
                 // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
                 let is_alone =
                     count == 0 && !self.has_backlog() && (output < LARGE || bytes <= safe);
@@ -176,7 +173,7 @@ fn of_connections(amounts: &[usize; USES]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::Use::{Call, Handling, Health, LongLived, Output, Request, Route, Waiting};
+    use super::Use::{Call, Handling, Health, LongLived, Output, Request, Route};
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -222,19 +219,11 @@ mod tests {
             (LongLived, CONNECTION, [1792, 1024, 0]),
             (Request, MIB, [96, 32, 1]),
             (Handling, 500 * MIB, [1, 1, 1]),
-            (Waiting, 8 * MIB, [12, 4, 1]),
             (Output, MIB, [20_000, 32, 16]),
         ] {
             let count = |percent| fill(&mut host(256, usize::MAX), purpose, bytes, percent);
             assert_eq!([10, 70, CRITICAL].map(count), expected, "{purpose:?}");
         }
-    }
-
-    #[test]
-    fn calls_that_wait_for_promises_leave_the_reserve_to_others() {
-        let mut host = host(256, usize::MAX);
-        fill(&mut host, Waiting, 8 * MIB, 10);
-        assert_eq!(fill(&mut host, Handling, MIB, 10), 32);
     }
 
     #[test]

@@ -69,6 +69,20 @@ pub(super) async fn read(
     }
 }
 
+/// Returns a body that ends its reservation when its last clone is dropped.
+pub(super) fn counted(body: Bytes, reserved: Option<Reservation>) -> Bytes {
+    struct Counted {
+        body: Bytes,
+        _reserved: Option<Reservation>,
+    }
+    impl AsRef<[u8]> for Counted {
+        fn as_ref(&self) -> &[u8] {
+            &self.body
+        }
+    }
+    Bytes::from_owner(Counted { body, _reserved: reserved })
+}
+
 /// Discards the rest of a body. Returns false if it does not end soon.
 pub(super) async fn discard(body: &mut Incoming) -> bool {
     timeout(DISCARDING, async { while let Some(Ok(_)) = body.frame().await {} }).await.is_ok()

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use axum_core::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use entities::__private::{Ask, Asked, CallTerms, Method, SendsCalls};
+use entities::__private::{Asked, CallTerms, Detachable, Method, SendsCalls};
 use entities::{CheckError, Entities, Entity, EntityError, Position, RequestId, Store};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -148,7 +148,7 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
 }
 
 /// A decoded call of any method.
-trait Prepared: Ask {
+trait Prepared: Detachable {
     /// Returns the reply that it has received, as the body of a response.
     fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError>;
 }

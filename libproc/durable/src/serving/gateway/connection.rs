@@ -308,10 +308,11 @@ impl Connection {
                 if matches!(route, Route::Message { is_promise: true, .. }) {
                     self.admit_long(CONNECTION)?;
                     _waiting = Some(self.socket.long_lived(CONNECTION));
+                    bodies::counted(body, reserved)
                 } else {
                     _reserved = reserved;
+                    body
                 }
-                body
             }
         };
         self.port.gateway.answer(route, body).await

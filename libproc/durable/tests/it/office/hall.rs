@@ -26,7 +26,7 @@ pub struct Hall {
     pub left: u32,
 }
 
-#[entity(publishes = ())]
+#[entity(publishes = (), protocol = Halls)]
 impl Hall {
     const IDLE: Duration = Duration::from_secs(10);
 
@@ -198,7 +198,7 @@ impl Storage for Counting {
 /// The only host of the program.
 pub struct Host {
     pub client: Client,
-    node: Node,
+    pub node: Node,
     storage: Counting,
     waiters: Waiters,
     level: Level,

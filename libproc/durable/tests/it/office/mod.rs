@@ -7,6 +7,7 @@ mod hall;
 mod indexes;
 mod naming;
 mod operated;
+mod outcomes;
 mod overflow;
 mod program;
 mod promises;

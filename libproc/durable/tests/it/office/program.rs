@@ -245,6 +245,17 @@ impl Lock {
         Ok(waiter)
     }
 
+    /// Like `acquire`, with an argument of any size.
+    pub(crate) fn apply_for(
+        &mut self,
+        cx: &Cx<Self>,
+        wait: Duration,
+        reason: String,
+    ) -> Result<Promise<u64, Refusal>, Refusal> {
+        drop(reason);
+        self.acquire(cx, wait)
+    }
+
     pub fn release(&mut self, cx: &Cx<Self>) {
         self.is_held = false;
         self.grant(cx);

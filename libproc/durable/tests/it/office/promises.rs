@@ -53,6 +53,32 @@ fn callers_wait_through_restarts_and_repeats_attach() {
 }
 
 #[test]
+fn calls_with_large_arguments_get_each_kind_of_outcome() {
+    test(async |office, _| {
+        let lock = office.get::<Lock>("door");
+        let apply = |hours: u32| lock.apply_for(hours * HOUR, "x".repeat(20_000));
+        assert_eq!([apply(0).await?, apply(1).await?], [Err(Refusal::Odd), Ok(1)]);
+        let mut waiting = Vec::new();
+        for call in [apply(1), apply(9).key("a"), apply(9).key("a"), apply(9)] {
+            waiting.push(spawn(call));
+            office.settle().await;
+        }
+        office.restart().await;
+        office.pass(2 * HOUR).await;
+        assert_eq!(apply(8).key("a").await.unwrap_err().status(), 422);
+        lock.release().await?;
+        assert_eq!(apply(9).key("a").await?, Ok(2));
+        lock.erase().await?;
+        for (call, expected) in
+            waiting.into_iter().zip([Err(Refusal::Held), Ok(2), Ok(2), Err(Refusal::Held)])
+        {
+            assert_eq!(call.await.unwrap()?, expected);
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn promise_outlasts_its_caller_and_ends_with_its_error() {
     test(async |office, _| {
         let lock = office.get::<Lock>("door");

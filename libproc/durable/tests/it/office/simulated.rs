@@ -70,8 +70,14 @@ fn violations(seed: u64, fault: Option<Fault>) -> BTreeSet<&'static str> {
                 let (key, name) = (KEYS[round % 3], round.to_string());
                 spawn_local(client.get::<Room>(key).say(String::new(), 1).into_future());
                 let acquire = || {
+                    // A call with a large argument waits by its id.
+                    let reason = "x".repeat(if round % 4 == 1 { 20_000 } else { 0 });
                     spawn_local(
-                        client.get::<Lock>(key).acquire(4 * SECOND).key(&name).into_future(),
+                        client
+                            .get::<Lock>(key)
+                            .apply_for(4 * SECOND, reason)
+                            .key(&name)
+                            .into_future(),
                     )
                 };
                 pairs.push((key, acquire(), acquire()));
