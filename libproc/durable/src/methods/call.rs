@@ -169,6 +169,7 @@ async fn through_node(
     is_promise: bool,
     expected: &mut Expected,
 ) -> Result {
+    expected.reserve_outcome_in(client.memory().get());
     let outcome = tokio::select! {
         biased; // the same order in each run of a simulation
         outcome = sending::send(entities, key, ask, terms, expected) => outcome?,

@@ -1,7 +1,7 @@
 //! Calls entities from outside: from routes, tests and `main`.
 
 use std::any::TypeId;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use entities::{Entities, Entity, Store};
 use futures_util::StreamExt as _;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::methods::Methods;
 use crate::methods::call::{Call, Target, Via};
 use crate::methods::failure::{Failure, Result};
+use crate::methods::memory::Pool;
 use crate::methods::shared::{self, Shared, Values};
 
 /// Calls and watches the entities of a program, wherever they run. Cheap to clone.
@@ -36,6 +37,8 @@ struct Inner {
     is_ending: watch::Sender<bool>,
     /// True once the last host takes no further calls, and runs no steps.
     is_closed: watch::Sender<bool>,
+    /// Empty if this node serves no HTTP.
+    memory: OnceLock<Arc<Pool>>,
 }
 
 impl Client {
@@ -52,8 +55,13 @@ impl Client {
             let shared = Shared::new(node, values, kinds, WeakClient(own.clone()));
             let store = store.with_context(shared.clone());
             let (is_ending, is_closed) = Default::default();
-            Inner { store, entities, shared, is_ending, is_closed }
+            Inner { store, entities, shared, is_ending, is_closed, memory: OnceLock::new() }
         }))
+    }
+
+    /// Returns the place for the memory pool of this host.
+    pub(crate) fn memory(&self) -> &OnceLock<Arc<Pool>> {
+        &self.0.memory
     }
 
     /// Returns the methods of the entity with this key. Each returns a [`Call`]. An entity that does not exist yet has

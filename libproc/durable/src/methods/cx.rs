@@ -164,6 +164,8 @@ impl<A> Cx<A> {
     /// values of its stored replies. Its promises end with their errors, and its subscriptions with status 410. Its
     /// disconnect posts to others are sent, and [replies to its work](crate::guide::posts#deleting-an-entity) are
     /// dropped. Other posts are still delivered. The next message finds the default state.
+    ///
+    /// The result of a [promise](crate::guide::promises) is kept until three minutes after that promise has ended.
     pub fn delete(&self) {
         self.inner.effects.borrow_mut().push(Effect::Delete);
     }

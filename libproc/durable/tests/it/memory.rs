@@ -148,6 +148,12 @@ fn routes() -> Router<Client> {
             );
         subscribed.await.unwrap()
     };
+    let order = async |State(client): State<Client>| {
+        let ordered = async move {
+            client.get::<Shelf>("a").order().await.map(|it| assert!(it.len() > 2 * TEXT))
+        };
+        tokio::spawn(ordered).await.unwrap()
+    };
     let events = async || {
         let events =
             (0..4).map(|n| Ok::<_, Infallible>(if n < 3 { "x".repeat(TEXT) } else { text(0) }));
@@ -170,6 +176,7 @@ fn routes() -> Router<Client> {
         .route("/files/{key}", get(download).post(upload))
         .route("/sized/{bytes}", get(sized))
         .route("/render", post(async || text(FILE)))
+        .route("/order", get(order))
         .route("/follow", get(follow))
         .route("/spawned/{key}", get(spawned))
         .route("/events", get(events).post(events))
@@ -307,37 +314,42 @@ async fn large_replies_after_a_small_one_stay_within_the_memory() {
 
 #[tokio::test]
 async fn callers_of_one_large_result_stay_within_the_memory_and_get_it_after_a_deletion() {
-    deliver_orders("POST /shelf/a/order HTTP/1.1", "").await;
+    deliver_orders("POST /shelf/a/order HTTP/1.1", "", 2 * TEXT).await;
 }
 
 #[tokio::test]
 async fn arguments_of_waiting_calls_can_exceed_the_memory() {
     let body = format!(r#"{{"data":"{}"}}"#, text(2 * TEXT));
-    deliver_orders("POST /shelf/a/order_like HTTP/1.1", &body).await;
+    deliver_orders("POST /shelf/a/order_like HTTP/1.1", &body, 2 * TEXT).await;
 }
 
-/// Lets 200 calls wait at the same time, and gives them a large result.
-async fn deliver_orders(head: &str, body: &str) {
+/// Lets 200 calls wait at the same time, and gives them a large result. Each response must exceed `bytes`.
+async fn deliver_orders(head: &str, body: &str, bytes: usize) {
     const CALLERS: usize = 200;
     let host = Host::start();
-    let order = async |_| host.response(head, body, Duration::from_millis(300)).await.len();
+    let order = async |_| {
+        let response = host.response(head, body, Duration::from_millis(300)).await;
+        assert!(response.starts_with(" OK"), "{response}");
+        response.len()
+    };
     let deliver = async {
         let (head, body) = ("POST /shelf/a/deliver HTTP/1.1", format!(r#"{{"count":{CALLERS}}}"#));
         while host.response(head, &body, Duration::ZERO).await.contains("incomplete") {}
     };
     let (sizes, ()) = tokio::join!(join_all((0..CALLERS).map(order)), deliver);
-    assert!(sizes.iter().all(|bytes| *bytes > 2 * TEXT), "{sizes:?}");
+    assert!(sizes.iter().all(|size| *size > bytes), "{sizes:?}");
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
 #[tokio::test]
-async fn large_result_is_erased_once_its_caller_has_received_it() {
+async fn spawned_callers_of_one_large_result_stay_within_the_memory() {
+    deliver_orders("GET /order HTTP/1.1", "", 0).await;
+}
+
+#[tokio::test]
+async fn immediate_large_result_arrives_although_its_entity_is_deleted() {
     let host = Host::start();
-    let head = "POST /shelf/a/take HTTP/1.1\r\nIdempotency-Key: first";
-    assert!(host.response(head, "", Duration::ZERO).await.len() > TEXT);
-    let erased =
-        async { while !host.response(head, "", Duration::ZERO).await.starts_with(" Gone") {} };
-    assert!(timeout(Duration::from_secs(60), erased).await.is_ok());
+    assert!(host.response("POST /shelf/a/take HTTP/1.1", "", Duration::ZERO).await.len() > TEXT);
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ use crate::storage::erasing::Erase;
 use crate::storage::error::AdminError;
 use crate::storage::lease::{self, is_over};
 use crate::storage::replies::Replies;
+use crate::storage::spared::spare;
 use crate::storage::stuck::STUCK;
 
 /// Pause before the owner of an entity is read again.
@@ -90,9 +91,9 @@ impl EntityStore {
         }
         let overflow = parts.iter().filter(|part| part.name.starts_with(OVERFLOW));
         record.work.extend(overflow.filter_map(|part| overflow::read(part).ok()));
+        let mut changes = Vec::from_iter(spare(record.replies.iter(), names, self.now_ms()));
         Erase::All.apply(record.replies.iter_mut());
-        let mut changes =
-            Vec::from_iter(record.published.map(|published| names.obsolete(published)));
+        changes.extend(record.published.map(|published| names.obsolete(published)));
         let mut whole = Vec::new();
         let all = std::mem::take(&mut record.work).into_values();
         let all = Vec::from_iter(all.filter_map(|work| Some((work.action()?, work))));

@@ -176,6 +176,10 @@ pub(crate) struct Replied {
     /// True if the request has changed nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_read: bool,
+    /// Time until which a deletion spares the outcome of a promise, in milliseconds since 1970. `None`: the reply is
+    /// not such an outcome.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) spared_until_ms: Option<u64>,
 }
 
 impl Record {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use delivery::RequestId;
 use libproc::Context;
-use small_code::{SortedMap, SortedSet};
+use small_code::SortedMap;
 
 use crate::instance::entity::Entity;
 use crate::instance::once::Asker;
@@ -28,21 +28,11 @@ pub(crate) struct Backlog<A: Entity> {
     queued: VecDeque<Queued<A>>,
     /// The askers of requests whose replies were promised for later.
     askers: SortedMap<u128, Vec<Asker>>,
-    /// The requests whose askers were last told to repeat them, and have not done so yet.
-    returning: SortedSet<u128>,
-    /// The requests whose askers were told that their promise is stored, and have not asked for its outcome yet.
-    acknowledged: SortedSet<u128>,
 }
 
 impl<A: Entity> Backlog<A> {
     pub(crate) fn new() -> Backlog<A> {
-        Backlog {
-            held: VecDeque::new(),
-            queued: VecDeque::new(),
-            askers: SortedMap::new(),
-            returning: SortedSet::new(),
-            acknowledged: SortedSet::new(),
-        }
+        Backlog { held: VecDeque::new(), queued: VecDeque::new(), askers: SortedMap::new() }
     }
 
     pub(crate) fn hold(&mut self, length: u64, act: Held<A>) {
@@ -81,8 +71,6 @@ impl<A: Entity> Backlog<A> {
     }
 
     pub(crate) fn add_asker(&mut self, request: RequestId, asker: Asker) {
-        self.returning.remove(&request.to_bits());
-        self.take_acknowledged(request);
         self.askers.entry(request.to_bits()).or_default().push(asker);
     }
 
@@ -94,24 +82,8 @@ impl<A: Entity> Backlog<A> {
         !self.askers.is_empty()
     }
 
-    /// Returns all askers, which then must repeat their requests.
     pub(crate) fn take_all_askers(&mut self) -> impl Iterator<Item = Asker> + use<A> {
-        self.returning = self.askers.keys().copied().collect();
         std::mem::take(&mut self.askers).into_values().flatten()
-    }
-
-    /// Returns true if the asker of a request is about to repeat it, and forgets that.
-    pub(crate) fn take_returning(&mut self, request: RequestId) -> bool {
-        self.returning.remove(&request.to_bits())
-    }
-
-    pub(crate) fn acknowledge(&mut self, request: RequestId) {
-        self.acknowledged.insert(request.to_bits());
-    }
-
-    /// Returns true if the asker of a request is about to ask for its outcome, and forgets that.
-    pub(crate) fn take_acknowledged(&mut self, request: RequestId) -> bool {
-        self.acknowledged.remove(&request.to_bits())
     }
 
     pub(crate) fn take_askers(&mut self, request: RequestId) -> Vec<Asker> {

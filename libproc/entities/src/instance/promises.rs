@@ -131,66 +131,26 @@ impl<A: Entity> Inner<A> {
                 *shared.requests[usize::from(request.is_named())].get_or_insert(request)
             });
             let stored = if first == request { reply.to_vec() } else { outcome::reference(first) };
-            self.remember_first(request, message.clone(), stored);
-            self.hold(ctx, move |inner, ctx| {
-                let is_returning =
-                    inner.backlog.take_returning(request) && reply.len() > reply_sizes::SMALL;
-                if inner.backlog.take_acknowledged(request) || is_returning {
-                    inner.announce((request, &message), &reply, ctx);
-                }
+            self.remember_first(request, message, stored);
+            self.journal.spare_last_reply(self.site.now_ms());
+            self.hold(ctx, move |inner, _| {
                 for asker in inner.backlog.take_askers(request) {
-                    inner.deliver(asker, (request, &message), &reply, ctx);
+                    let fits = reply_sizes::check(reply.len(), asker.room);
+                    asker.send(&fits.map(|()| reply.to_vec()));
                 }
             });
         }
     }
 
-    /// Gives an asker a stored outcome, or only its size if it has reserved less.
-    fn deliver(
-        &self,
-        asker: Asker,
-        caller: (RequestId, &Fingerprint),
-        outcome: &Bytes,
-        ctx: &Context<Shell<A>>,
-    ) {
-        let fits = reply_sizes::check(outcome.len(), asker.room);
-        if fits.is_err() {
-            self.announce(caller, outcome, ctx);
-        }
-        asker.send(&fits.map(|()| outcome.to_vec()));
-    }
-
-    /// Keeps an outcome on this host until its caller has fetched it.
-    fn announce(
-        &self,
-        (request, message): (RequestId, &Fingerprint),
-        outcome: &Bytes,
-        ctx: &Context<Shell<A>>,
-    ) {
-        let (store, caller) =
-            (self.site.store(), (A::KIND, self.site.unescaped_key().clone(), request));
-        // A deletion that has begun erases the stored outcome, so the copy is needed whatever its size.
-        let memory = if self.journal.is_deleted() { usize::MAX } else { store.residents.limit() };
-        store.announced.add((ctx.node(), &store.storage, memory), caller, message.clone(), outcome);
-    }
-
-    /// Answers a repeated request whose promise is still open, or whose large outcome this host has kept for it.
-    /// Returns `None` for any other request.
+    /// Answers a repeated request whose promise is still open. Returns `None` for any other request.
     pub(crate) fn attach<M: Wire>(
         &mut self,
         request: RequestId,
         message: &M,
         ctx: &mut Context<Shell<A>>,
     ) -> Option<Later<M::Result>> {
-        let (fingerprint, room) = (|| Fingerprint::of(message), self.handler.reply_room());
-        let Some(promised) = self.journal.promised_message(request) else {
-            let caller = (A::KIND, self.site.unescaped_key().clone(), request);
-            let outcome = self.site.store().announced.fetch(caller, &fingerprint, room)?;
-            let (asker, later) = asker(false, room);
-            asker.send(&outcome);
-            return Some(later);
-        };
-        if promised.differs_from(&fingerprint()) {
+        let room = self.handler.reply_room();
+        if self.journal.promised_message(request)?.differs_from(&Fingerprint::of(message)) {
             return Some(Later::failed(AskError::IdReused));
         }
         let (asker, later) = asker(false, room);
@@ -223,22 +183,20 @@ impl<A: Entity> Inner<A> {
     /// Gives an asker the stored outcome of a promise that has ended.
     fn send_outcome(&mut self, request: RequestId, asker: Asker, ctx: &Context<Shell<A>>) {
         let (store, room) = (self.site.store(), asker.room);
-        let caller = (A::KIND, self.site.unescaped_key().clone(), request);
-        let outcome = match store.announced.fetch(caller, &Fingerprint::default, room) {
-            Some(outcome) => outcome,
-            None if self.is_over() => Err(AskError::NoProcess),
-            None => match self.journal.recall(request, self.site.now_ms()) {
-                Recalled::Unloaded(reply) => {
-                    return asker.load(ctx.node(), store.clone(), reply.clone());
-                }
-                Recalled::Replied(reply) => {
-                    reply_sizes::check(reply.len(), room).map(|()| reply.to_vec())
-                }
-                Recalled::Erased => Err(AskError::Erased),
-                Recalled::New | Recalled::Full | Recalled::Begun | Recalled::Expired => {
-                    Err(AskError::Expired)
-                }
-            },
+        if self.is_over() {
+            return asker.send(&Err(AskError::NoProcess));
+        }
+        let outcome = match self.journal.recall(request, self.site.now_ms()) {
+            Recalled::Unloaded(reply) => {
+                return asker.load(ctx.node(), store.clone(), reply.clone());
+            }
+            Recalled::Replied(reply) => {
+                reply_sizes::check(reply.len(), room).map(|()| reply.to_vec())
+            }
+            Recalled::Erased => Err(AskError::Erased),
+            Recalled::New | Recalled::Full | Recalled::Begun | Recalled::Expired => {
+                Err(AskError::Expired)
+            }
         };
         asker.send(&outcome);
     }
@@ -247,7 +205,6 @@ impl<A: Entity> Inner<A> {
     /// until the promise is stored gets its answer at once.
     fn await_outcome(&mut self, request: RequestId, asker: Asker, ctx: &mut Context<Shell<A>>) {
         if asker.room == reply_sizes::UNTIL_STORED {
-            self.backlog.acknowledge(request);
             return asker.send(&Err(AskError::NeedsRoom(0)));
         }
         if !self.backlog.has_any_askers() {
@@ -278,17 +235,12 @@ impl<A: Entity> Inner<A> {
                 return Soon::Later(later);
             }
             // The method has resolved it.
-            Some(Origin::Request(request, message)) => {
+            Some(Origin::Request(request, _)) => {
                 let room = self.handler.reply_room();
                 if let Recalled::Replied(outcome) = self.journal.recall(request, self.site.now_ms())
-                    && reply_sizes::check(outcome.len(), room).is_err()
+                    && let Err(error) = reply_sizes::check(outcome.len(), room)
                 {
-                    let (outcome, (asker, later)) =
-                        (Bytes::copy_from_slice(outcome), asker(false, room));
-                    self.hold(ctx, move |inner, ctx| {
-                        inner.deliver(asker, (request, &message), &outcome, ctx)
-                    });
-                    return Soon::Later(later);
+                    return self.fail_after_write(error, ctx);
                 }
                 if let Some(reply) = self.replied(request) {
                     return Soon::Now(reply);

@@ -84,7 +84,7 @@ impl<A: Entity> Scope<'_, A> {
     }
 
     pub(crate) fn delete_now(&mut self) {
-        self.inner.journal.delete(self.inner.handler.erases());
+        self.inner.journal.delete(self.inner.handler.erases(), self.inner.site.now_ms());
         self.inner.life.advance(life::Event::Close);
         self.ctx.pause(); // messages that have arrived are for the new entity
     }

@@ -20,7 +20,6 @@ use crate::node::passivation::Residents;
 use crate::routing::feed::Feeds;
 use crate::routing::followers::Watched;
 use crate::routing::router::Router;
-use crate::storage::announced::Announced;
 use crate::storage::constraints::Constraints;
 use crate::storage::lease::Sightings;
 use crate::storage::opening::Removed;
@@ -71,7 +70,6 @@ pub(crate) struct EntityStore {
     pub(crate) counted_post: tokio::sync::Mutex<()>,
     /// The last result of [`EntityStore::outcome_of`]. The receivers of an outcome share one read and one copy.
     pub(crate) last_outcome: tokio::sync::Mutex<Option<state::Entry>>,
-    pub(crate) announced: Arc<Announced>,
     pub(crate) meters: Meters,
     pub(crate) history: History,
     pub(crate) watched: Watched,
@@ -119,7 +117,6 @@ impl EntityStore {
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),
             last_outcome: tokio::sync::Mutex::default(),
-            announced: Arc::default(),
             meters: Meters::default(),
             watched: Watched::default(),
             feeds: Arc::default(),

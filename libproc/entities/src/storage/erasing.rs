@@ -1,13 +1,13 @@
 //! Erases the values of stored replies when their entity is deleted, because they are copies of its data. Their ids
-//! remain, so a repeat is not handled again.
+//! remain, so a repeat is not handled again. The recent outcomes of promises are [spared](crate::storage::spared).
 
 use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
 use crate::node::joining::try_join_all;
-use crate::storage::announced::Erasure;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::replies::{FEW, next_page};
+use crate::storage::spared::{is_spared, spare};
 
 /// Stored in place of a value. MessagePack never uses this byte, so earlier releases fail to decode it.
 pub(crate) const ERASED: &[u8] = &[0xc1];
@@ -41,13 +41,11 @@ impl Erase {
 impl EntityStore {
     /// Erases values in the stored batches of an entity, before the commit that deletes it. If the storage can refuse
     /// that `deletion`, adds the changes to it instead, and returns those that must follow it because they do not fit.
-    /// Batches whose outcomes are still awaited go to `postponed`.
     pub(crate) async fn erase_batches(
         &self,
         erase: Erase,
         names: &Names,
         deletion: &mut Vec<Change>,
-        postponed: &mut Vec<Erasure>,
     ) -> Result<Vec<Change>, StorageError> {
         let has_copy = deletion.iter().any(|change| change.name().starts_with("json/"));
         let can_be_refused = has_copy && self.read_constraints().await?.is_some();
@@ -55,20 +53,19 @@ impl EntityStore {
         while let Some(after) = next {
             let page = self.storage.page(&names.batches, &after, most).await?;
             most = next_page(&page.entries).min(PAGE);
-            for entry in page.entries {
+            let mut spared = Vec::new();
+            for entry in page.entries.into_iter().filter(|entry| !is_spared(&entry.name)) {
                 let damaged = |_| StorageError::Damaged(entry.name.clone());
                 let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;
+                spared.extend(spare(replies.iter(), names, self.now_ms()));
                 if erase.apply(replies.iter_mut()) {
                     let value = encode_replies(&replies);
-                    let change = set(&entry.name, Version::fresh(), value, Some(entry.version));
-                    let requests =
-                        replies.iter().map(|replied| replied.request.to_bits()).collect();
-                    let erasure = Erasure { requests, change };
-                    match self.announced.delays(&erasure) {
-                        true => postponed.push(erasure),
-                        false => erased.push(erasure.change),
-                    }
+                    erased.push(set(&entry.name, Version::fresh(), value, Some(entry.version)));
                 }
+            }
+            match commit_each(&*self.storage, &spared).await {
+                Err(StorageError::Full) => {} // a deletion must be able to make room
+                copied => copied?,
             }
             if !can_be_refused {
                 commit_each(&*self.storage, &erased).await?;

@@ -30,6 +30,7 @@ use crate::forms::task::entry_name;
 use crate::forms::work::StoredWork;
 use crate::storage::erasing::Erase;
 use crate::storage::replies::{Recalled, Replies};
+use crate::storage::spared::{SPARED_MS, spare};
 use pending::PendingWork;
 use promises::PromiseIndex;
 use whole_state::{NewState, WholeState};
@@ -94,8 +95,8 @@ pub(crate) struct Journal {
     is_state_unknown: bool,
     /// True if the next write removes the entity.
     is_deleted: bool,
-    /// The replies whose values are then erased, and their requests in the record.
-    erases: (Erase, Vec<RequestId>),
+    /// The replies whose values are then erased, their requests in the record, and the time of the deletion.
+    erases: (Erase, Vec<RequestId>, u64),
     whole: WholeState,
     pending: PendingWork,
     /// `None`: this instance has not needed it yet.
@@ -251,7 +252,7 @@ impl Journal {
             is_writing: false,
             is_state_unknown: false,
             is_deleted: false,
-            erases: (Erase::Reads, Vec::new()),
+            erases: (Erase::Reads, Vec::new(), 0),
             whole: WholeState::default(),
             pending: PendingWork::default(),
             promise_index: None,
@@ -394,10 +395,10 @@ impl Journal {
     }
 
     /// Removes the entity with the next write, and the values of earlier replies.
-    pub(crate) fn delete(&mut self, erase: Erase) {
+    pub(crate) fn delete(&mut self, erase: Erase, now_ms: u64) {
         let earlier = self.record.replies.len().saturating_sub(self.begun.replies);
         let earlier = self.record.replies.iter().take(earlier).filter(|it| erase.covers(it));
-        self.erases = (erase, earlier.map(|replied| replied.request).collect());
+        self.erases = (erase, earlier.map(|replied| replied.request).collect(), now_ms);
         self.length += u64::from(!self.is_deleted);
         self.is_deleted = true;
     }
@@ -507,6 +508,13 @@ impl Journal {
         }
     }
 
+    /// Marks the last reply as the outcome of a promise, which a deletion [spares](crate::storage::spared) for a while.
+    pub(crate) fn spare_last_reply(&mut self, now_ms: u64) {
+        if let Some(replied) = self.record.replies.back_mut() {
+            replied.spared_until_ms = Some(now_ms + SPARED_MS);
+        }
+    }
+
     /// See [`Replies::keep_together`].
     pub(crate) fn keep_replies_together(&mut self) {
         self.replies.keep_together();
@@ -556,7 +564,9 @@ impl Journal {
         }
         self.unwritten_bytes = 0;
         if self.is_deleted {
-            let (erase, requests) = &self.erases;
+            let (erase, requests, now_ms) = &self.erases;
+            let erased = self.record.replies.iter().filter(|it| requests.contains(&it.request));
+            changes.extend(spare(erased, &self.names, *now_ms));
             erase.apply(self.record.replies.iter_mut().filter(|it| requests.contains(&it.request)));
             changes.extend(self.replies.move_all(&self.names, &mut self.record));
             self.begin();
@@ -779,7 +789,7 @@ mod tests {
         journal.set_reminder("a", Some(Delay::new(0, 7)));
         journal.set_reminder("a", None);
         journal.set_reminder("c", Some(Delay::new(0, 8)));
-        journal.delete(Erase::Reads);
+        journal.delete(Erase::Reads, 0);
         journal.undo(false);
         assert_eq!((journal.record.clone(), journal.length()), before);
         // Its state may be wrong, so it is not stored as a snapshot.
@@ -810,7 +820,7 @@ mod tests {
         let (mut journal, request) = (journal(), RequestId::new());
         let checkpoint = journal.checkpoint();
         journal.remember((request, None), vec![7; 100_000], 0);
-        journal.delete(Erase::Reads);
+        journal.delete(Erase::Reads, 0);
         journal.write(|| None).unwrap();
         assert!(journal.replies.weight() > 0, "the reply has moved to a batch");
         journal.roll_back(checkpoint);
@@ -871,7 +881,7 @@ mod tests {
             [0; 0]
         );
         assert_eq!(index_after(&|journal| journal.set_reminder("a", None)), [-5, 9]);
-        assert_eq!(index_after(&|journal| journal.delete(Erase::All)), [-9]);
+        assert_eq!(index_after(&|journal| journal.delete(Erase::All, 0)), [-9]);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Reads and commits the stored forms on any [`Storage`](state::Storage), under a lease.
 
 pub(crate) mod abandoning;
-pub(crate) mod announced;
 pub(crate) mod builds;
 pub(crate) mod catalog;
 pub(crate) mod checked_builds;
@@ -23,6 +22,7 @@ pub(crate) mod published;
 pub(crate) mod raising;
 pub(crate) mod replies;
 pub(crate) mod reply_share;
+pub(crate) mod spared;
 pub(crate) mod stuck;
 pub(crate) mod sweeping;
 pub(crate) mod timer_index;

@@ -437,12 +437,10 @@ impl EntityStore {
         others: &[Change],
         mut erase: Option<Erase>,
     ) -> Result<bool, StorageError> {
-        let mut postponed = Vec::new();
         loop {
             let (mut changes, mut later) = (others.to_vec(), Vec::new());
             if let Some(replies) = erase {
-                later = Box::pin(self.erase_batches(replies, names, &mut changes, &mut postponed))
-                    .await?;
+                later = Box::pin(self.erase_batches(replies, names, &mut changes)).await?;
                 // Batches in the commit may expire before it, so another attempt reads them again.
                 erase = erase.filter(|_| changes.len() > others.len());
             }
@@ -474,7 +472,6 @@ impl EntityStore {
                 if is_raised {
                     self.removed.lock().insert(names.removed(), raised);
                 }
-                later.extend(self.announced.postpone(postponed));
                 commit_each(&*self.storage, &later).await?;
                 return Ok(true);
             }

@@ -18,6 +18,7 @@ use crate::forms::outcome::referent;
 use crate::forms::record::{Names, Record, Replied, decode, encode_replies, set};
 use crate::node::passivation::EXPANSION;
 use crate::storage::erasing::ERASED;
+use crate::storage::spared::is_spared;
 use crate::storage::unloaded_replies::Unloaded;
 
 /// Time for which a reply is kept after its id has become too old, in milliseconds. Allows for the different
@@ -63,10 +64,13 @@ pub(crate) enum Recalled<'a> {
 }
 
 /// Replies that have left the record together.
+#[derive(Debug, Clone)]
 pub(crate) struct Batch {
     /// Time from which it is not needed, in milliseconds since 1970.
     until_ms: u64,
     replies: Vec<(RequestId, Value, Fingerprint)>,
+    /// True if it has [spared](crate::storage::spared) outcomes.
+    is_spared: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -75,9 +79,21 @@ enum Value {
     Unloaded(Box<Unloaded>),
 }
 
+impl Value {
+    fn recalled(&self) -> Recalled<'_> {
+        match self {
+            Value::Loaded(reply) => Recalled::Replied(reply),
+            Value::Unloaded(reply) => Recalled::Unloaded(reply),
+        }
+    }
+}
+
 impl Batch {
     /// Drops the values above `loaded_max` bytes. Not those of [`Scope::once`](crate::Scope::once), which cannot wait.
     fn new(name: &str, until_ms: u64, replies: Vec<Replied>, loaded_max: usize) -> Batch {
+        let is_spared = is_spared(name);
+        // Spared outcomes do not count in the weight of their entity.
+        let loaded_max = if is_spared { REPLY_BYTES } else { loaded_max };
         let mut shared_name = None::<Arc<str>>;
         let replies = replies.into_iter().map(|Replied { request, reply, message, .. }| {
             if reply.len() <= loaded_max || message.is_unknown() {
@@ -87,7 +103,7 @@ impl Batch {
             let unloaded = Unloaded { batch, request, bytes: reply.len() };
             (request, Value::Unloaded(Box::new(unloaded)), message)
         });
-        Batch { until_ms, replies: replies.collect() }
+        Batch { until_ms, replies: replies.collect(), is_spared }
     }
 }
 
@@ -106,6 +122,8 @@ pub(crate) struct Replies {
     highest: u128,
     /// Sorted by their ends.
     batches: VecDeque<Listed>,
+    /// The batches of spared outcomes. Their replies are in `moved` too, with erased values.
+    spared: Vec<Batch>,
     /// Stored size of the batches, and the part of it that is not in memory.
     bytes: usize,
     unloaded: usize,
@@ -131,7 +149,7 @@ fn size(replied: &Replied) -> usize {
 }
 
 impl Replies {
-    pub(crate) fn new(valid_ms: u64, batches: Vec<Batch>) -> Replies {
+    pub(crate) fn new(valid_ms: u64, mut batches: Vec<Batch>) -> Replies {
         let mut replies = Replies {
             valid_ms,
             named_ms: 0,
@@ -139,6 +157,7 @@ impl Replies {
             moved: HashMap::new(),
             highest: 0,
             batches: VecDeque::new(),
+            spared: batches.extract_if(.., |batch| batch.is_spared).collect(),
             bytes: 0,
             unloaded: 0,
             added: 0,
@@ -165,7 +184,7 @@ impl Replies {
         entries + self.bytes.saturating_sub(entries + self.unloaded) / EXPANSION
     }
 
-    fn add(&mut self, Batch { until_ms, replies }: Batch) {
+    fn add(&mut self, Batch { until_ms, replies, .. }: Batch) {
         let (mut bytes, mut unloaded) = (REPLY_BYTES * replies.len(), 0);
         let requests = replies.iter().map(|(request, ..)| *request).collect();
         for (request, value, message) in replies {
@@ -190,7 +209,14 @@ impl Replies {
 
     /// Returns a copy without the batches, for [`roll_back`](Replies::roll_back).
     pub(crate) fn checkpoint(&self) -> Replies {
-        Replies { moved: HashMap::new(), batches: VecDeque::new(), bytes: 0, unloaded: 0, ..*self }
+        Replies {
+            moved: HashMap::new(),
+            batches: VecDeque::new(),
+            spared: Vec::new(),
+            bytes: 0,
+            unloaded: 0,
+            ..*self
+        }
     }
 
     /// Removes the batches that were added since a checkpoint.
@@ -206,6 +232,7 @@ impl Replies {
     }
 
     fn expire(&mut self, now_ms: u64) {
+        self.spared.retain(|batch| batch.until_ms >= now_ms);
         let is_over = |batch: &mut Listed| batch.until_ms < now_ms;
         while let Some(Listed { bytes, unloaded, requests, .. }) =
             self.batches.pop_front_if(is_over)
@@ -229,12 +256,20 @@ impl Replies {
         let recent = record.replies.iter().rfind(|it| it.request == request);
         let moved = || {
             let moved = (request.to_bits() <= self.highest).then_some(&self.moved)?;
-            moved.get(&request).map(|(_, value, message)| match value {
-                Value::Loaded(reply) => (Recalled::Replied(reply), message),
-                Value::Unloaded(reply) => (Recalled::Unloaded(reply), message),
-            })
+            moved.get(&request).map(|(_, value, message)| (value.recalled(), message))
         };
         recent.map(|it| (Recalled::Replied(&it.reply), &it.message)).or_else(moved)
+    }
+
+    /// Returns the spared copy of an erased reply, or [`Recalled::Erased`].
+    fn find_spared(&self, request: RequestId) -> Recalled<'_> {
+        match self.spared.iter().flat_map(|batch| &batch.replies).find(|it| it.0 == request) {
+            Some((_, Value::Loaded(reply), _)) if let Some(first) = referent(reply) => {
+                self.find_spared(first)
+            }
+            Some((_, value, _)) => value.recalled(),
+            None => Recalled::Erased,
+        }
     }
 
     /// Returns true if a different message was handled with this id.
@@ -259,7 +294,7 @@ impl Replies {
         let is_expired = |issued_ms: u64| issued_ms.abs_diff(now_ms) > self.valid_ms;
         match self.find(record, request).map(|(reply, _)| reply) {
             Some(Recalled::Replied([])) => Recalled::Begun,
-            Some(Recalled::Replied(ERASED)) => Recalled::Erased,
+            Some(Recalled::Replied(ERASED)) => self.find_spared(request),
             Some(Recalled::Replied(reply)) if let Some(first) = referent(reply) => {
                 self.find(record, first).map_or(Recalled::Erased, |it| it.0)
             }
@@ -293,6 +328,7 @@ impl Replies {
             at_ms,
             message: message.unwrap_or_default(),
             is_read: false,
+            spared_until_ms: None,
         });
     }
 
@@ -361,12 +397,22 @@ impl Replies {
         record.batches_until_ms = record.batches_until_ms.max(until_ms);
         let version = Version::fresh();
         let value = encode_replies(&replies);
-        let mark = if value.len() > LARGE_BYTES { LARGE } else { "" };
-        let name = format!("{}{until_ms:020}-{version:?}{mark}", names.batches);
+        let name = batch_name(names, until_ms, "", version, &value);
         let change = set(&name, version, value, None);
         self.add(Batch::new(&name, until_ms, replies, self.loaded_max));
         Some(change)
     }
+}
+
+pub(crate) fn batch_name(
+    names: &Names,
+    until_ms: u64,
+    mark: &str,
+    version: Version,
+    value: &[u8],
+) -> String {
+    let large = if value.len() > LARGE_BYTES { LARGE } else { "" };
+    format!("{}{until_ms:020}{mark}-{version:?}{large}", names.batches)
 }
 
 /// Returns the end of the batch with this name.
@@ -556,6 +602,7 @@ mod tests {
             at_ms: now_ms,
             message: Fingerprint::default(),
             is_read: false,
+            spared_until_ms: None,
         };
         record.replies.push_back(large);
         replies.move_all(&names, &mut record);

@@ -30,7 +30,8 @@ impl EntityStore {
         memory.finish(entry.value.len());
         let replies: Vec<Replied> = decode(&entry.value).map_err(|_| AskError::Undecodable)?;
         match replies.into_iter().rfind(|it| it.request == request && !it.reply.is_empty()) {
-            Some(replied) if replied.reply == ERASED => Err(AskError::Erased),
+            // The entity was deleted meanwhile. Its next instance may have a spared copy.
+            Some(replied) if replied.reply == ERASED => Err(AskError::Lost),
             Some(replied) => Ok(replied.reply.into_vec()),
             None => Err(AskError::Undecodable),
         }

@@ -23,7 +23,7 @@ const MESSAGE_COPIES: usize = 16;
 const REPLY_COPIES: usize = 4;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
-/// Like [`WAIT`], for the outcome of a promise. Its entity keeps that for three minutes.
+/// Like [`WAIT`], for the outcome of a promise. A deletion of its entity spares that for three minutes.
 const OUTCOME_WAIT: Duration = Duration::from_secs(150);
 /// Number of calls of a method that are sent before its first reply, and the maximum time for which the others wait.
 const FIRST_CALLS: usize = 4;
@@ -76,6 +76,8 @@ pub(crate) fn size_of<T: serde::Serialize>(value: &T) -> usize {
 pub(crate) struct Expected {
     /// `None`: the call does not count.
     replies: Option<Arc<Replies>>,
+    /// The pool for the outcome of a promise that no request awaits. `None`: other calls, or no pool.
+    outcome_pool: Option<Arc<Pool>>,
     message_bytes: usize,
     is_read: bool,
     pub(crate) is_promise: bool,
@@ -118,7 +120,15 @@ impl Expected {
         let (replies, is_promise) = (CALLER.try_with(find).ok(), method.promised.is_some());
         let message_bytes = if replies.is_some() || is_promise { message_bytes() } else { 0 };
         let is_read = method.is_read;
-        Expected { replies, message_bytes, is_read, is_promise, reserved: None, first: None }
+        Expected {
+            replies,
+            outcome_pool: None,
+            message_bytes,
+            is_read,
+            is_promise,
+            reserved: None,
+            first: None,
+        }
     }
 
     /// Waits until the call may be sent.
@@ -134,6 +144,11 @@ impl Expected {
         Ok(())
     }
 
+    /// Makes the outcome of a promise count also for a step or a spawned task, because many can get theirs at once.
+    pub(crate) fn reserve_outcome_in(&mut self, pool: Option<&Arc<Pool>>) {
+        self.outcome_pool = pool.filter(|_| self.is_promise && self.replies.is_none()).cloned();
+    }
+
     /// Returns true if the call must drop its message before it waits for its promise.
     pub(crate) fn is_large_promise(&self) -> bool {
         self.is_promise && self.message_bytes >= LARGE
@@ -142,7 +157,7 @@ impl Expected {
     /// Returns the size of the reply for which memory is reserved. `None`: the call does not count.
     pub(crate) fn reply_bytes(&self) -> Option<usize> {
         let reserved = self.reserved.as_ref().map_or(0, |it| it.bytes / REPLY_COPIES);
-        self.replies.as_ref().map(|_| reserved)
+        (self.replies.is_some() || self.outcome_pool.is_some()).then_some(reserved)
     }
 
     /// Waits until there is room for the larger reply that the entity's host expects. 0 bytes: a promise is open.
@@ -155,6 +170,13 @@ impl Expected {
             let text = "the promise has ended, but this host lacks the memory for its result";
             let failure = |it| if self.is_promise { Failure::unknown(text) } else { it };
             self.reserved = reserved.await.map_err(failure)?;
+        } else if let (Some(pool), bytes @ 1..) =
+            (&self.outcome_pool, bytes as usize * REPLY_COPIES)
+        {
+            let reserved =
+                Box::pin(timeout(OUTCOME_WAIT, pool.reserve(Use::Handling, || bytes))).await;
+            // Unlike an HTTP client, this caller may not repeat its call.
+            self.reserved = Some(reserved.unwrap_or_else(|_| pool.count(Use::Handling, bytes)));
         }
         Ok(())
     }

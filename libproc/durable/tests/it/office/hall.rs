@@ -26,7 +26,7 @@ pub struct Hall {
     pub left: u32,
 }
 
-#[entity(publishes = (), protocol = Halls)]
+#[entity(publishes = ())]
 impl Hall {
     const IDLE: Duration = Duration::from_secs(10);
 
@@ -198,7 +198,7 @@ impl Storage for Counting {
 /// The only host of the program.
 pub struct Host {
     pub client: Client,
-    pub node: Node,
+    node: Node,
     storage: Counting,
     waiters: Waiters,
     level: Level,

@@ -152,8 +152,13 @@ impl Encoder {
         self.number(address.port().into());
     }
 
-    fn reply(&mut self, Replied { request, reply, at_ms, message, is_read }: &Replied) {
-        self.fields(3 + usize::from(!message.is_unknown()) + usize::from(*is_read));
+    fn reply(&mut self, replied: &Replied) {
+        let Replied { request, reply, at_ms, message, is_read, spared_until_ms } = replied;
+        self.fields(
+            3 + usize::from(!message.is_unknown())
+                + usize::from(*is_read)
+                + usize::from(spared_until_ms.is_some()),
+        );
         self.field(b"request").list(2);
         self.number((request.to_bits() >> 64) as u64);
         self.number(request.to_bits() as u64);
@@ -164,6 +169,9 @@ impl Encoder {
         }
         if *is_read {
             self.field(b"is_read").value(is_read);
+        }
+        if let Some(until_ms) = spared_until_ms {
+            self.field(b"spared_until_ms").number(*until_ms);
         }
     }
 }
@@ -337,6 +345,7 @@ mod tests {
                 _ => Fingerprint::of(&Deposit { amount: 5 }),
             },
             is_read: index % 4 > 1,
+            spared_until_ms: (index % 3 == 0).then_some(number),
         };
         NUMBERS.into_iter().enumerate().map(reply).collect()
     }

@@ -389,7 +389,7 @@ mod tests {
             |journal| journal.set_work("unwritten", None),
             |journal| journal.set_work("00039", None),
             |journal| _ = journal.follow_clock(100_000, None),
-            |journal| journal.delete(Erase::Reads),
+            |journal| journal.delete(Erase::Reads, 0),
             |journal| journal.undo(true),
         ];
         let contents = |it: &Journal| format!("{:?}", (&it.record, &it.overflow, &it.pending));
