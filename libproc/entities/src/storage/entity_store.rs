@@ -24,6 +24,7 @@ use crate::storage::constraints::Constraints;
 use crate::storage::lease::Sightings;
 use crate::storage::opening::Removed;
 use crate::storage::permits::Permits;
+use crate::storage::reading_replies::LARGE_READS;
 
 /// The storage of the entities, with the leases observed in it.
 pub(crate) struct EntityStore {
@@ -70,6 +71,8 @@ pub(crate) struct EntityStore {
     pub(crate) counted_post: tokio::sync::Mutex<()>,
     /// The last result of [`EntityStore::outcome_of`]. The receivers of an outcome share one read and one copy.
     pub(crate) last_outcome: tokio::sync::Mutex<Option<state::Entry>>,
+    /// See [`LARGE_READS`].
+    pub(crate) large_reads: tokio::sync::Semaphore,
     pub(crate) meters: Meters,
     pub(crate) history: History,
     pub(crate) watched: Watched,
@@ -117,6 +120,7 @@ impl EntityStore {
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),
             last_outcome: tokio::sync::Mutex::default(),
+            large_reads: tokio::sync::Semaphore::new(LARGE_READS),
             meters: Meters::default(),
             watched: Watched::default(),
             feeds: Arc::default(),

@@ -4,7 +4,7 @@
 use state::{Change, Storage, StorageError, Version};
 
 use crate::forms::record::{Names, Replied, decode, encode_replies, set};
-use crate::node::joining::try_join_all;
+use crate::node::joining::{join_all, try_join_all};
 use crate::storage::entity_store::EntityStore;
 use crate::storage::replies::{FEW, next_page};
 use crate::storage::spared::{is_spared, spare};
@@ -51,21 +51,30 @@ impl EntityStore {
         let can_be_refused = has_copy && self.read_constraints().await?.is_some();
         let (mut next, mut most, mut erased) = (Some(String::new()), FEW, Vec::new());
         while let Some(after) = next {
-            let page = self.storage.page(&names.batches, &after, most).await?;
+            let (page, _permit) = self.page_of_batches(names, &after, most).await?;
             most = next_page(&page.entries).min(PAGE);
-            let mut spared = Vec::new();
+            let mut copies = Vec::new();
             for entry in page.entries.into_iter().filter(|entry| !is_spared(&entry.name)) {
                 let damaged = |_| StorageError::Damaged(entry.name.clone());
                 let mut replies: Vec<Replied> = decode(&entry.value).map_err(damaged)?;
-                spared.extend(spare(replies.iter(), names, self.now_ms()));
+                let copy = spare(replies.iter(), names, self.now_ms());
                 if erase.apply(replies.iter_mut()) {
                     let value = encode_replies(&replies);
-                    erased.push(set(&entry.name, Version::fresh(), value, Some(entry.version)));
+                    let erasure = set(&entry.name, Version::fresh(), value, Some(entry.version));
+                    // In one commit with the erasure, the copy needs almost no room. Repeating the erasure has no effect.
+                    if let Some(copy) = copy {
+                        let changes =
+                            if can_be_refused { vec![copy] } else { vec![copy, erasure.clone()] };
+                        copies.push(self.storage.commit(changes));
+                    }
+                    erased.push(erasure);
                 }
             }
-            match commit_each(&*self.storage, &spared).await {
-                Err(StorageError::Full) => {} // a deletion must be able to make room
-                copied => copied?,
+            for copied in join_all(copies).await {
+                match copied {
+                    Ok(_) | Err(StorageError::Full) => {} // a deletion must be able to make room
+                    Err(error) => return Err(error),
+                }
             }
             if !can_be_refused {
                 commit_each(&*self.storage, &erased).await?;

@@ -20,6 +20,7 @@ pub(crate) mod overflow;
 pub(crate) mod permits;
 pub(crate) mod published;
 pub(crate) mod raising;
+mod reading_replies;
 pub(crate) mod replies;
 pub(crate) mod reply_share;
 pub(crate) mod spared;

@@ -25,7 +25,7 @@ use crate::storage::erasing::{Erase, commit_each};
 use crate::storage::journal::{Journal, Sizes, Stored};
 use crate::storage::lease::{Lease, is_over};
 use crate::storage::published::{generation, note_deletion};
-use crate::storage::replies::{self, MARGIN_MS, Replies};
+use crate::storage::replies::{MARGIN_MS, Replies};
 
 /// How long a storage may fail before the start of an entity is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -174,9 +174,7 @@ impl EntityStore {
         let batches = async {
             match self.now_ms() {
                 now_ms if now_ms > record.batches_until_ms => Ok(Vec::new()),
-                now_ms => {
-                    replies::read(&*self.storage, &names, now_ms, readable.loaded_reply_max).await
-                }
+                now_ms => self.read_batches(&names, now_ms, readable.loaded_reply_max).await,
             }
         };
         let version_of = async |name: Option<String>| match name.filter(|_| creation.is_none()) {

@@ -1,4 +1,4 @@
-//! The replies to requests that are handled once. Performs no I/O, except for [`read`].
+//! The replies to requests that are handled once. Performs no I/O.
 //!
 //! The latest replies are in the record of their entity. Earlier ones, and those of a deleted entity, move to
 //! batches: variables named `replies/KIND/KEY/UNTIL-…` that never change. Hosts remove them after that time.
@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use delivery::RequestId;
 use serde_bytes::ByteBuf;
-use state::{Change, Entry, Storage, StorageError, Version};
+use state::{Change, Entry, Version};
 
 use crate::forms::fingerprint::Fingerprint;
 use crate::forms::outcome::referent;
-use crate::forms::record::{Names, Record, Replied, decode, encode_replies, set};
+use crate::forms::record::{Names, Record, Replied, encode_replies, set};
 use crate::node::passivation::EXPANSION;
 use crate::storage::erasing::ERASED;
 use crate::storage::spared::is_spared;
@@ -90,7 +90,12 @@ impl Value {
 
 impl Batch {
     /// Drops the values above `loaded_max` bytes. Not those of [`Scope::once`](crate::Scope::once), which cannot wait.
-    fn new(name: &str, until_ms: u64, replies: Vec<Replied>, loaded_max: usize) -> Batch {
+    pub(crate) fn new(
+        name: &str,
+        until_ms: u64,
+        replies: Vec<Replied>,
+        loaded_max: usize,
+    ) -> Batch {
         let is_spared = is_spared(name);
         // Spared outcomes do not count in the weight of their entity.
         let loaded_max = if is_spared { REPLY_BYTES } else { loaded_max };
@@ -424,31 +429,6 @@ pub(crate) fn until_of(name: &str) -> Option<u64> {
 pub(crate) fn next_page(batches: &[Entry]) -> usize {
     let largest = batches.iter().map(|entry| entry.value.len()).fold(1, usize::max);
     (PAGE_BYTES / largest).min(4 * batches.len()).clamp(1, PAGE)
-}
-
-/// Reads the batches of an entity that are still needed, the oldest first.
-pub(crate) async fn read(
-    storage: &dyn Storage,
-    names: &Names,
-    now_ms: u64,
-    loaded_max: usize,
-) -> Result<Vec<Batch>, StorageError> {
-    let (mut batches, mut after) = (Vec::new(), format!("{}{now_ms:020}", names.batches));
-    let mut most = FEW;
-    loop {
-        let page = storage.page(&names.batches, &after, most).await?;
-        most = next_page(&page.entries);
-        for entry in page.entries {
-            let batch = until_of(&entry.name).zip(decode(&entry.value).ok());
-            let (until_ms, replies) =
-                batch.ok_or_else(|| StorageError::Damaged(entry.name.clone()))?;
-            batches.push(Batch::new(&entry.name, until_ms, replies, loaded_max));
-        }
-        match page.next {
-            Some(next) => after = next,
-            None => return Ok(batches),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use state::{Change, Version};
 
-use crate::forms::record::{Names, Replied, encode_replies, set};
+use crate::forms::record::{BATCHES, Names, Replied, encode_replies, set};
 use crate::storage::erasing::Erase;
 use crate::storage::replies::batch_name;
 
@@ -15,9 +15,9 @@ pub(crate) const SPARED_MS: u64 = 180_000;
 /// Follows the time in the name of a batch of spared outcomes.
 const MARK: &str = "-spared";
 
-/// Returns true if the batch with this name has spared outcomes.
-pub(crate) fn is_spared(batch: &str) -> bool {
-    batch.rsplit_once('/').is_some_and(|(_, last)| last.contains(MARK))
+/// Returns true if the variable with this name is a batch of spared outcomes.
+pub(crate) fn is_spared(name: &str) -> bool {
+    name.starts_with(BATCHES) && name.rsplit_once('/').is_some_and(|(_, last)| last.contains(MARK))
 }
 
 /// Returns the change that copies the recent outcomes among these replies. `None`: there are none.

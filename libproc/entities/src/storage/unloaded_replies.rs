@@ -9,6 +9,7 @@ use crate::forms::record::{Replied, decode};
 use crate::forms::value::Encoded;
 use crate::storage::entity_store::EntityStore;
 use crate::storage::erasing::ERASED;
+use crate::storage::replies::LARGE;
 
 /// Maximum size in bytes of a method's stored reply that its entity keeps in memory.
 pub(crate) const LOADED_MAX: usize = 1 << 10;
@@ -26,6 +27,7 @@ impl EntityStore {
     /// Reads a value. Fails with [`AskError::Lost`] if the caller should try again.
     pub(crate) async fn load_reply(&self, Unloaded { batch, request, .. }: Unloaded) -> Encoded {
         let memory = self.residents.reads.clone().reserve().await;
+        let _permit = self.large_reads.acquire_many(batch.ends_with(LARGE).into()).await;
         let entry = self.storage.get(&batch).await.ok().flatten().ok_or(AskError::Lost)?;
         memory.finish(entry.value.len());
         let replies: Vec<Replied> = decode(&entry.value).map_err(|_| AskError::Undecodable)?;

@@ -5,7 +5,7 @@
 //! | commit | limit |
 //! | --- | --- |
 //! | does not grow, or changes only leases | none |
-//! | takes over or deletes a stored entity | 110 % |
+//! | takes over or deletes a stored entity, or spares its outcomes | 110 % |
 //! | handles posts, or starts an entity that has stored nothing | 109 % |
 //! | any other | 100 % |
 //!
@@ -21,6 +21,7 @@ use crate::forms::record::{RECORDS, Record};
 use crate::replicated::usage::Usage;
 use crate::storage::lease::LEASES;
 use crate::storage::loading::POSTS;
+use crate::storage::spared::is_spared;
 
 /// Posts may take the size of the store divided by this number.
 pub(crate) const POSTS_PART: u64 = 4;
@@ -146,7 +147,7 @@ fn percent_for<E: Borrow<Entry>>(changes: &[Change], stored: impl Fn(&str) -> Op
             && !Record::from_bytes(&entry.value).is_ok_and(is_used)
     };
     let percent = |change: &Change| match change {
-        _ if removes_entity(change) => SHRINKING,
+        _ if removes_entity(change) || is_spared(change.name()) => SHRINKING,
         Change::Set { entry, .. } if entry.name.starts_with(RECORDS) => match stored(&entry.name) {
             None if is_takeover(entry) => CONTINUING,
             Some(before) if epoch(before.borrow()) != epoch(entry) => SHRINKING,
@@ -204,6 +205,8 @@ mod tests {
             (vec![blank], 108_000),
             (vec![write(2, 200)], 109_000),
             (vec![remove("entities/cart/a"), new("replies/cart/a/1")], 109_000),
+            (vec![new("replies/cart/a/1-spared-1")], 109_000),
+            (vec![new("replies/cart/a-spared/1"), new("entities/cart/a-spared")], 99_000),
             (vec![write(1, 50)], 200_000),
             (vec![remove("entities/cart/a")], 200_000),
             (vec![new("leases/1")], 200_000),
