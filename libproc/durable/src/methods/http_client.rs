@@ -30,6 +30,8 @@ use crate::methods::subscription::undecodable;
 
 /// Time for which a call is repeated after its first failure.
 const REPEATING: Duration = Duration::from_secs(60);
+/// Like [`REPEATING`], once a promise is known to be open. A busy host may refuse the repeats of a waiting call.
+const REPEATING_OPEN: Duration = Duration::from_secs(180);
 /// Maximum time for one attempt, unless it waits for a promise. A host answers within 31 seconds.
 const ATTEMPT: Duration = Duration::from_secs(35);
 /// Limits the wait for a promise in one attempt, so that proxies do not time out. Hosts up to 0.1.7 ignore it.
@@ -142,7 +144,7 @@ impl HttpClient {
         };
         let (mut pauses, limit) =
             (Pauses::default(), method.promised.map_or(ATTEMPT, |_| Duration::MAX));
-        let (mut until, mut may_have_run) = (None, false);
+        let (mut until, mut may_have_run, mut repeating) = (None, false, REPEATING);
         loop {
             let mut request = self.request(entity, method, &query)?.method("POST");
             request = request.header(header::CONTENT_TYPE, MEDIA_TYPE);
@@ -168,6 +170,7 @@ impl HttpClient {
                 Ok(Some(reply)) => return Ok(reply),
                 Ok(None) => {
                     (pauses, until, may_have_run) = (Pauses::default(), None, true);
+                    repeating = REPEATING_OPEN;
                     continue;
                 }
             };
@@ -175,9 +178,9 @@ impl HttpClient {
             if method.promised.is_some() && failure.status() != 503 && began.elapsed() >= CONTACT {
                 until = None;
             }
-            if Instant::now() >= *until.get_or_insert_with(|| Instant::now() + REPEATING) {
+            if Instant::now() >= *until.get_or_insert_with(|| Instant::now() + repeating) {
                 return Err(match may_have_run && failure.status() != 504 {
-                    true => Failure::unknown("the program has not answered for a minute"),
+                    true => Failure::unknown("the program has not answered for a minute or more"),
                     false => failure,
                 });
             }
@@ -332,6 +335,29 @@ mod tests {
             assert_eq!(waiting.await.unwrap()?, 1);
             Ok(())
         });
+    }
+
+    #[test]
+    fn call_outlasts_longer_refusals_once_its_promise_is_open() {
+        for (from_s, until_s, expected) in
+            [(0, 150, Err(503)), (10, 150, Ok(1)), (10, 300, Err(504))]
+        {
+            App::new("count").entity::<Counter>().test(async |app| {
+                let (inner, began) = (app.http().transport, Instant::now());
+                let transport: Transport = Arc::new(move |request| {
+                    if (from_s..until_s).contains(&began.elapsed().as_secs()) {
+                        return Box::pin(async { Err(Failure::unavailable("no memory")) });
+                    }
+                    inner(request)
+                });
+                let counter = HttpClient { transport, ..app.http() }.get::<Counter>("a");
+                let waiting = tokio::spawn(counter.wait().into_future());
+                sleep(Duration::from_secs(40)).await;
+                app.get::<Counter>("a").release().await?;
+                assert_eq!(waiting.await.unwrap().map_err(|it| it.status()), expected);
+                Ok(())
+            });
+        }
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Waits for a promise without the arguments of its call, which may be large.
 //!
-//! The call is sent with the room [`UNTIL_STORED`](crate::node::reply_sizes::UNTIL_STORED). The entity answers with
+//! A large call is sent with the room [`UNTIL_STORED`](crate::node::reply_sizes::UNTIL_STORED). The entity answers with
 //! [`AskError::NeedsRoom`] once the promise is stored. The caller then drops the message, and asks by the request id.
 //! Hosts of 0.1.7 ignore that room and answer with [`AskError::Pending`], so their callers keep the message.
+//! A small call asks by its id only after it has learned that its outcome is large.
 
 use delivery::RequestId;
 use futures_util::future::BoxFuture;

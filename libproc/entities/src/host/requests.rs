@@ -84,6 +84,22 @@ impl Handler<KeepRunning> for Host {
     }
 }
 
+impl Handler<AwaitOutcome> for Host {
+    type Result = Later<ByteBuf>;
+    fn handle(&mut self, mut awaited: AwaitOutcome, _: &mut Context<Self>) -> Later<ByteBuf> {
+        let caller = (self.kind.name, std::mem::take(&mut awaited.key), awaited.request.to_bits());
+        match self.entity_store.outcome_cache.take(&caller, awaited.room) {
+            Some(Ok(outcome)) => {
+                let (answer, later) = Later::new();
+                answer.send(outcome.into());
+                later
+            }
+            Some(Err(error)) => Later::failed(error),
+            None => self.pass_on(&caller.1, |answer| HostRequest::AwaitOutcome(awaited, answer)),
+        }
+    }
+}
+
 impl Host {
     fn pass_on<T>(&self, key: &str, request: impl FnOnce(Answer<T>) -> HostRequest) -> Later<T> {
         let Some(Entity::Running(running)) = self.entities.get(key) else {
@@ -108,4 +124,4 @@ macro_rules! pass_on {
 
 pass_on!(OpenOutbox -> Upid, Join -> Joined, Leave -> (), CountSubscribers -> u64);
 pass_on!(Progress -> Option<ByteBuf>, Admit -> Admission, Reindex -> (), ReportTask -> (), Work -> ToWorker);
-pass_on!(ReportStatus -> bool, AwaitOutcome -> ByteBuf);
+pass_on!(ReportStatus -> bool);

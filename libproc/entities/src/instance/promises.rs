@@ -2,8 +2,7 @@
 //!
 //! Nothing waits in the entity for long. A caller gets [`AskError::Pending`] every few seconds, and then repeats its
 //! request, which finds the open promise or its stored outcome on any instance. A caller that has reserved too little
-//! memory for the outcome gets [`AskError::NeedsRoom`], and repeats its request too. A caller with large arguments
-//! [repeats only the id](crate::client::outcomes).
+//! memory for the outcome gets [`AskError::NeedsRoom`], and then [asks by its request id](crate::client::outcomes).
 
 use std::time::Duration;
 
@@ -133,9 +132,19 @@ impl<A: Entity> Inner<A> {
             let stored = if first == request { reply.to_vec() } else { outcome::reference(first) };
             self.remember_first(request, message, stored);
             self.journal.spare_last_reply(self.site.now_ms());
-            self.hold(ctx, move |inner, _| {
+            self.hold(ctx, move |inner, ctx| {
                 for asker in inner.backlog.take_askers(request) {
                     let fits = reply_sizes::check(reply.len(), asker.room);
+                    if fits.is_err() {
+                        let (store, key) = (inner.site.store(), inner.site.key().to_owned());
+                        let caller = (A::KIND, key, request.to_bits());
+                        store.outcome_cache.add(
+                            ctx.node(),
+                            store.residents.limit(),
+                            caller,
+                            &reply,
+                        );
+                    }
                     asker.send(&fits.map(|()| reply.to_vec()));
                 }
             });

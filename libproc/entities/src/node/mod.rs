@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod joining;
 pub(crate) mod memory;
 pub(crate) mod meters;
+pub(crate) mod outcome_cache;
 pub(crate) mod passivation;
 pub(crate) mod reply_sizes;
 pub(crate) mod throttle;

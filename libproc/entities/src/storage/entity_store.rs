@@ -16,6 +16,7 @@ use crate::node::attempts::Attempts;
 use crate::node::clock::Clock;
 use crate::node::history::{Cause, Happened, History};
 use crate::node::meters::Meters;
+use crate::node::outcome_cache::OutcomeCache;
 use crate::node::passivation::Residents;
 use crate::routing::feed::Feeds;
 use crate::routing::followers::Watched;
@@ -71,6 +72,7 @@ pub(crate) struct EntityStore {
     pub(crate) counted_post: tokio::sync::Mutex<()>,
     /// The last result of [`EntityStore::outcome_of`]. The receivers of an outcome share one read and one copy.
     pub(crate) last_outcome: tokio::sync::Mutex<Option<state::Entry>>,
+    pub(crate) outcome_cache: Arc<OutcomeCache>,
     /// See [`LARGE_READS`].
     pub(crate) large_reads: tokio::sync::Semaphore,
     pub(crate) meters: Meters,
@@ -120,6 +122,7 @@ impl EntityStore {
             accepted: Mutex::default(),
             counted_post: tokio::sync::Mutex::default(),
             last_outcome: tokio::sync::Mutex::default(),
+            outcome_cache: Arc::default(),
             large_reads: tokio::sync::Semaphore::new(LARGE_READS),
             meters: Meters::default(),
             watched: Watched::default(),

@@ -24,7 +24,7 @@ const REPLY_COPIES: usize = 4;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
 /// Like [`WAIT`], for the outcome of a promise. A deletion of its entity spares that for three minutes.
-const OUTCOME_WAIT: Duration = Duration::from_secs(150);
+pub(crate) const OUTCOME_WAIT: Duration = Duration::from_secs(150);
 /// Number of calls of a method that are sent before its first reply, and the maximum time for which the others wait.
 const FIRST_CALLS: usize = 4;
 const FIRST_REPLY: Duration = Duration::from_secs(1);
