@@ -40,7 +40,7 @@ pub use compare::{Change, Difference, changes};
 pub use error::Error;
 pub use fields::Fields;
 pub use json::{attach_json, attached_json, to_json, write_json};
-pub use parts::{Parts, encode_parts, size_of};
+pub use parts::{Parts, encode_parts, size_and_overhead_of, size_of};
 pub use round_trip::Purpose;
 pub use writer::Value;
 

@@ -22,6 +22,11 @@ pub(crate) const LONG: usize = 16 << 10;
 /// Maximum size of a value that is decoded whole, in bytes. The copy is affordable, and a type that asserts its
 /// invariants would print a panic for the short form.
 const DECODED_MAX: usize = 16 << 20;
+/// Approximate bytes of memory that an element of a list, a map, and an entry of a map take besides their content. The
+/// figures are those of `serde_json::Value`, with spare capacity and the overhead of the allocator.
+pub(crate) const ELEMENT_OVERHEAD: usize = 64;
+pub(crate) const MAP_OVERHEAD: usize = 640;
+pub(crate) const ENTRY_OVERHEAD: usize = 96;
 
 /// Returns bytes that outlive the value which is being written, if possible without copying them.
 type Keep = fn(&[u8]) -> Bytes;
@@ -37,6 +42,7 @@ pub struct Parts {
 }
 
 /// The data that a writer has left out.
+#[derive(Default)]
 pub(crate) struct Gaps {
     /// `None`: the data is only counted.
     keep: Option<Keep>,
@@ -45,6 +51,8 @@ pub(crate) struct Gaps {
     /// Size of the data in memory, and length of these ranges, in bytes.
     size: usize,
     written: usize,
+    /// See [`size_and_overhead_of`].
+    overhead: usize,
 }
 
 /// Like [`encode`](crate::encode), for a value that is sent. `keep` receives its long byte strings.
@@ -85,12 +93,20 @@ pub fn encode_parts(
 /// Returns 0 if the value cannot be encoded.
 #[must_use]
 pub fn size_of(value: &dyn Value) -> usize {
-    shorten(value, Form::Compact, None).map_or(0, |short| short.size())
+    size_and_overhead_of(value).0
+}
+
+/// Returns [`size_of`] a value, and an estimate of the further bytes that its lists and maps take in memory. For many
+/// small maps, that is 100 times as much.
+#[must_use]
+pub fn size_and_overhead_of(value: &dyn Value) -> (usize, usize) {
+    let sizes = |short: Writer| (short.size(), short.gaps.map_or(0, |gaps| gaps.overhead));
+    shorten(value, Form::Compact, None).map_or((0, 0), sizes)
 }
 
 fn shorten(value: &dyn Value, form: Form, keep: Option<Keep>) -> Result<Writer, Error> {
     let mut writer = Writer::new(form);
-    writer.gaps = Some(Box::new(Gaps { keep, replaced: Vec::new(), size: 0, written: 0 }));
+    writer.gaps = Some(Box::new(Gaps { keep, ..Gaps::default() }));
     writer.write(value)
 }
 
@@ -126,6 +142,12 @@ impl Gaps {
 impl Writer {
     fn keep(&self) -> Option<Keep> {
         self.gaps.as_ref()?.keep
+    }
+
+    pub(crate) fn add_overhead(&mut self, bytes: impl FnOnce() -> usize) {
+        if let Some(gaps) = &mut self.gaps {
+            gaps.overhead = gaps.overhead.saturating_add(bytes());
+        }
     }
 
     /// Writes `short` in place of long data with this `size` in memory. `long` has its header and its content.
@@ -247,6 +269,19 @@ mod tests {
         let rest =
             (0..20).map(|key| (key.to_string(), vec![-300; if key == 7 { 2 * LONG } else { 1 }]));
         assert_eq!(parts(Flattened { first: "a".repeat(2 * LONG), rest: rest.collect() }).len(), 7);
+    }
+
+    #[test]
+    fn only_maps_and_lists_of_other_things_than_numbers_have_overhead() {
+        #[derive(Serialize, Clone)]
+        struct Point {
+            x: u8,
+        }
+        let overhead = |value: &dyn Value| size_and_overhead_of(value).1;
+        assert_eq!(overhead(&("a".repeat(LONG), vec![0.5_f32; 100], vec![7_u8; LONG])), 0);
+        assert_eq!(overhead(&vec![Point { x: 1 }; 100]), 6400);
+        assert_eq!(overhead(&serde_json::json!(vec![Point { x: 1 }; 100])), 80_000);
+        assert_eq!(overhead(&serde_json::json!({})), 0);
     }
 
     #[test]

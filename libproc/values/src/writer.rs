@@ -5,7 +5,7 @@ use std::cell::Cell;
 use serde::ser::{self, Serialize, Serializer};
 
 use crate::error::Error;
-use crate::parts::{Gaps, LONG};
+use crate::parts::{ELEMENT_OVERHEAD, ENTRY_OVERHEAD, Gaps, LONG, MAP_OVERHEAD, width_of};
 use crate::token::{self, Form, NIL, PREFIX, READ_DEPTH, SOME, Token};
 use crate::tree::{hash, name_of};
 
@@ -136,10 +136,13 @@ impl Writer {
     fn list(&mut self, element: &str, length: usize, next: Next<'_>) -> Result<(), Error> {
         if length >= LONG
             && self.gaps.is_some()
-            && let Some(width) = crate::parts::width_of(element)
+            && let Some(width) = width_of(element)
         {
             return self.long_list(element, length * width, next);
         }
+        self.add_overhead(
+            || if width_of(element).is_some() { 0 } else { length * ELEMENT_OVERHEAD },
+        );
         let mut list = self.begin(Token::List(length))?;
         while next(list.writer)? {
             list.parts += 1;
@@ -398,7 +401,9 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Container<'a>, Error> {
-        self.begin(Token::Map(length.unwrap_or(0)))
+        let length = length.unwrap_or(0);
+        self.add_overhead(|| length.min(1) * MAP_OVERHEAD + length * ENTRY_OVERHEAD);
+        self.begin(Token::Map(length))
     }
 
     fn serialize_struct(self, name: Name, length: usize) -> Result<Container<'a>, Error> {

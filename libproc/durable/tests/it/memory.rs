@@ -18,6 +18,7 @@ use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use test_rig::{Program, assert_contains};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpSocket, TcpStream};
@@ -75,12 +76,17 @@ impl Shelf {
     }
 
     pub fn order(&mut self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
-        self.readers.push(cx.promise(Duration::from_secs(100), Failure::conflict("no delivery")));
+        self.readers.push(cx.promise(Duration::from_secs(900), Failure::conflict("no delivery")));
         Ok(self.readers[self.readers.len() - 1])
     }
 
     pub fn order_like(&mut self, cx: &Cx<Self>, data: String) -> durable::Result<Promise<String>> {
         self.received += data.len();
+        self.order(cx)
+    }
+
+    pub fn order_by(&mut self, cx: &Cx<Self>, rows: Value) -> durable::Result<Promise<String>> {
+        self.received += rows.as_array().map_or(0, Vec::len);
         self.order(cx)
     }
 
@@ -100,7 +106,7 @@ impl Shelf {
 
     /// Like an order that is delivered at once.
     pub fn take(&self, cx: &Cx<Self>) -> durable::Result<Promise<String>> {
-        let reader = cx.promise(Duration::from_secs(100), Failure::conflict("no delivery"));
+        let reader = cx.promise(Duration::from_secs(900), Failure::conflict("no delivery"));
         cx.resolve(reader, Ok(text(TEXT)));
         cx.me().clear();
         Ok(reader)
@@ -321,6 +327,12 @@ async fn callers_of_one_large_result_stay_within_the_memory_and_get_it_after_a_d
 async fn arguments_of_waiting_calls_can_exceed_the_memory() {
     let body = format!(r#"{{"data":"{}"}}"#, text(2 * TEXT));
     deliver_orders("POST /shelf/a/order_like HTTP/1.1", &body, 2 * TEXT).await;
+}
+
+#[tokio::test]
+async fn small_bodies_that_expand_when_decoded_stay_within_the_memory() {
+    let body = json!({"rows": vec![json!({"x": 1}); 2000]}).to_string(); // 16 KB, and 1.4 MB in memory
+    deliver_orders("POST /shelf/a/order_by HTTP/1.1", &body, 2 * TEXT).await;
 }
 
 /// Lets 200 calls wait at the same time, and gives them a large result. Each response must exceed `bytes`.

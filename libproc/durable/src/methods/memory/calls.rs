@@ -4,10 +4,15 @@
 //! replies of its method have needed. Small calls reserve nothing. If the entity's host has seen larger replies, it
 //! returns the call, which then reserves more. A promise may be open for days, so its call reserves nothing from
 //! the time when the promise is stored until it has learned the size of the outcome.
+//!
+//! The size of a message is unknown until its body is decoded: a `serde_json::Value` can take 50 times as much. So a body
+//! is expected to expand as much as the recent ones of its method.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use entities::__private::{Method, ReplySizes};
@@ -21,6 +26,10 @@ use crate::methods::failure::{Failure, Result};
 /// Number of copies that may exist of a message until it is stored, and of a reply until it has arrived.
 const MESSAGE_COPIES: usize = 16;
 const REPLY_COPIES: usize = 4;
+/// Number of copies of a message that are decoded. Of a reply, one is.
+const DECODED_COPIES: usize = 4;
+/// Size of a body in bytes from which its decoded value is measured. Its connection covers the value of a smaller one.
+const MEASURED: usize = 1 << 10;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
 /// Like [`WAIT`], for the outcome of a promise. A deletion of its entity spares that for three minutes.
@@ -33,17 +42,19 @@ tokio::task_local! {
     static CALLER: Caller;
 }
 
-/// The recent replies of one method.
-struct Replies {
+/// The recent calls of one method.
+struct Recent {
     /// Predicts 0 bytes until the first reply.
     sizes: ReplySizes,
+    /// The [size](size_of) of a message divided by that of its body. At least 1.
+    expansion: AtomicUsize,
     /// Closed by the first reply.
     first_calls: Arc<Semaphore>,
 }
 
-/// The replies by kind and message.
+/// The recent calls by kind and message.
 #[derive(Clone, Default)]
-pub(crate) struct Estimates(Rc<RefCell<SortedMap<[&'static str; 2], Arc<Replies>>>>);
+pub(crate) struct Estimates(Rc<RefCell<SortedMap<[&'static str; 2], Arc<Recent>>>>);
 
 /// The connection whose task is running.
 struct Caller {
@@ -67,18 +78,30 @@ pub(crate) fn release_reply() {
     let _ = CALLER.try_with(|caller| caller.reply.take()); // other tasks count nothing
 }
 
-/// Returns the approximate size of a value in bytes, or 0 if its type owns no memory.
+/// Returns the average size of a value's copies in bytes, or 0 if its type owns no memory.
 pub(crate) fn size_of<T: serde::Serialize>(value: &T) -> usize {
-    if std::mem::needs_drop::<T>() { values::size_of(value) } else { 0 }
+    if std::mem::needs_drop::<T>() { average_size(value) } else { 0 }
+}
+
+fn average_size(value: &dyn values::Value) -> usize {
+    let (size, overhead) = values::size_and_overhead_of(value);
+    size + overhead / (MESSAGE_COPIES / DECODED_COPIES)
+}
+
+/// Like [`size_of`], for a value whose HTTP body has this `length`. Returns at least that.
+pub(crate) fn size_with_body<T: serde::Serialize>(value: &T, length: usize) -> usize {
+    if length < MEASURED { length } else { length.max(size_of(value)) }
 }
 
 /// A call, from before it is sent until its reply has arrived.
 pub(crate) struct Expected {
     /// `None`: the call does not count.
-    replies: Option<Arc<Replies>>,
+    recent: Option<Arc<Recent>>,
     /// The pool for the outcome of a promise that no request awaits. `None`: other calls, or no pool.
     outcome_pool: Option<Arc<Pool>>,
     message_bytes: usize,
+    /// True if `message_bytes` is the length of a body that is not decoded yet.
+    is_body: bool,
     is_read: bool,
     pub(crate) is_promise: bool,
     /// `None`: the call is small.
@@ -90,8 +113,8 @@ pub(crate) struct Expected {
 impl Drop for Expected {
     fn drop(&mut self) {
         // A method that only fails, such as reading states that do not exist, must not stay limited.
-        if let (Some(replies), Some(_)) = (&self.replies, &self.first) {
-            replies.first_calls.add_permits(1);
+        if let (Some(recent), Some(_)) = (&self.recent, &self.first) {
+            recent.first_calls.add_permits(1);
         }
     }
 }
@@ -104,8 +127,9 @@ impl Expected {
     ) -> Expected {
         let find = |caller: &Caller| {
             let new = || {
-                Arc::new(Replies {
+                Arc::new(Recent {
                     sizes: ReplySizes::default(),
+                    expansion: AtomicUsize::new(1),
                     first_calls: Semaphore::new(FIRST_CALLS).into(),
                 })
             };
@@ -117,13 +141,14 @@ impl Expected {
                 .or_insert_with(new)
                 .clone()
         };
-        let (replies, is_promise) = (CALLER.try_with(find).ok(), method.promised.is_some());
-        let message_bytes = if replies.is_some() || is_promise { message_bytes() } else { 0 };
+        let (recent, is_promise) = (CALLER.try_with(find).ok(), method.promised.is_some());
+        let message_bytes = if recent.is_some() || is_promise { message_bytes() } else { 0 };
         let is_read = method.is_read;
         Expected {
-            replies,
+            recent,
             outcome_pool: None,
             message_bytes,
+            is_body: false,
             is_read,
             is_promise,
             reserved: None,
@@ -131,22 +156,44 @@ impl Expected {
         }
     }
 
+    /// Like [`new`](Expected::new), for a call that is still an HTTP body of this length.
+    pub(crate) fn of_body(kind: &'static str, method: Method, length: usize) -> Expected {
+        let mut expected = Expected::new(kind, method, &|| length);
+        expected.is_body = length >= MEASURED;
+        expected
+    }
+
+    /// Records the [size](size_with_body) of the message in the body.
+    pub(crate) fn decoded(&mut self, bytes: usize) {
+        if let (Some(recent), true) = (&self.recent, std::mem::take(&mut self.is_body)) {
+            let faded = recent.expansion.load(Relaxed) * 15 / 16;
+            recent.expansion.store(faded.max(bytes / self.message_bytes), Relaxed);
+            self.message_bytes = bytes;
+        }
+    }
+
+    fn message_bytes(&self) -> usize {
+        let recent = self.recent.as_ref().filter(|_| self.is_body);
+        self.message_bytes * recent.map_or(1, |it| it.expansion.load(Relaxed))
+    }
+
     /// Waits until the call may be sent.
     pub(crate) async fn admit(&mut self) -> Result {
-        let Some(replies) = &self.replies else { return Ok(()) };
-        let expects_small = self.is_promise || (1..LARGE).contains(&replies.sizes.bytes());
-        if self.message_bytes >= LARGE || !expects_small {
+        let Some(recent) = &self.recent else { return Ok(()) };
+        let expects_small = self.is_promise || (1..LARGE).contains(&recent.sizes.bytes());
+        if self.message_bytes() >= LARGE || !expects_small {
             if !self.is_promise {
-                self.first = Box::pin(replies.await_first()).await;
+                self.first = Box::pin(recent.await_first()).await;
             }
-            self.reserved = Box::pin(replies.reserve(self.message_bytes, 0, WAIT)).await?;
+            let reserved = Box::pin(recent.reserve(&|| self.message_bytes(), 0, WAIT)).await;
+            self.reserved = reserved?;
         }
         Ok(())
     }
 
     /// Makes the outcome of a promise count also for a step or a spawned task, because many can get theirs at once.
     pub(crate) fn reserve_outcome_in(&mut self, pool: Option<&Arc<Pool>>) {
-        self.outcome_pool = pool.filter(|_| self.is_promise && self.replies.is_none()).cloned();
+        self.outcome_pool = pool.filter(|_| self.is_promise && self.recent.is_none()).cloned();
     }
 
     /// Returns true if the call must drop its message before it waits for its promise.
@@ -157,16 +204,17 @@ impl Expected {
     /// Returns the size of the reply for which memory is reserved. `None`: the call does not count.
     pub(crate) fn reply_bytes(&self) -> Option<usize> {
         let reserved = self.reserved.as_ref().map_or(0, |it| it.bytes / REPLY_COPIES);
-        (self.replies.is_some() || self.outcome_pool.is_some()).then_some(reserved)
+        (self.recent.is_some() || self.outcome_pool.is_some()).then_some(reserved)
     }
 
     /// Waits until there is room for the larger reply that the entity's host expects. 0 bytes: a promise is open.
     pub(crate) async fn enlarge(&mut self, bytes: u32) -> Result {
         self.reserved = None; // otherwise calls could wait for each other
-        if let (Some(replies), 1..) = (&self.replies, bytes) {
+        if let (Some(recent), 1..) = (&self.recent, bytes) {
             let (message_bytes, wait) =
                 if self.is_promise { (0, OUTCOME_WAIT) } else { (self.message_bytes, WAIT) };
-            let reserved = Box::pin(replies.reserve(message_bytes, bytes as usize, wait));
+            let message_bytes = || message_bytes;
+            let reserved = Box::pin(recent.reserve(&message_bytes, bytes as usize, wait));
             let text = "the promise has ended, but this host lacks the memory for its result";
             let failure = |it| if self.is_promise { Failure::unknown(text) } else { it };
             self.reserved = reserved.await.map_err(failure)?;
@@ -183,11 +231,11 @@ impl Expected {
 
     /// Records the size of the reply. Fails if it is unexpectedly large, has no room, and the call had no effect.
     pub(crate) fn arrived(self, bytes: &dyn Fn() -> usize) -> Result {
-        let Some(replies) = &self.replies else { return Ok(()) };
-        let (bytes, before) = (bytes().max(1), replies.sizes.bytes());
-        replies.sizes.record(bytes);
+        let Some(recent) = &self.recent else { return Ok(()) };
+        let (bytes, before) = (bytes().max(1), recent.sizes.bytes());
+        recent.sizes.record(bytes);
         if before == 0 {
-            replies.first_calls.close();
+            recent.first_calls.close();
         }
         if bytes < LARGE {
             return Ok(());
@@ -204,7 +252,7 @@ impl Expected {
     }
 }
 
-impl Replies {
+impl Recent {
     async fn await_first(&self) -> Option<OwnedSemaphorePermit> {
         let permit = timeout(FIRST_REPLY, self.first_calls.clone().acquire_owned()).await;
         // The first calls may wait for later ones.
@@ -214,17 +262,17 @@ impl Replies {
     /// Returns `None` if the call has turned out to be small.
     async fn reserve(
         &self,
-        message_bytes: usize,
+        message_bytes: &(dyn Fn() -> usize + Sync),
         reply_min: usize,
         wait: Duration,
     ) -> Result<Option<Reservation>> {
         let reply_bytes = || self.sizes.bytes().max(reply_min);
-        let is_large = message_bytes.max(reply_bytes()) >= LARGE;
+        let is_large = message_bytes().max(reply_bytes()) >= LARGE;
         let Some(pool) = CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| is_large) else {
             return Ok(None);
         };
         release_reply(); // otherwise routes with several calls could wait for each other
-        let bytes = || message_bytes * MESSAGE_COPIES + reply_bytes() * REPLY_COPIES;
+        let bytes = || message_bytes() * MESSAGE_COPIES + reply_bytes() * REPLY_COPIES;
         timeout(wait, pool.reserve(Use::Handling, bytes)).await.map(Some).map_err(|_| exhausted())
     }
 }
@@ -236,6 +284,20 @@ mod tests {
 
     use super::*;
     use crate::methods::memory::Capacity;
+
+    #[tokio::test]
+    async fn body_is_expected_to_expand_like_recent_ones() {
+        let capacity = Capacity { memory: 1 << 20, sockets: 1, excess: 0 };
+        let call = |length| Expected::of_body("a", Method::new("b", "B"), length);
+        counted(Pool::new(capacity), Estimates::default(), async {
+            let waiting = call(3000);
+            call(2000).decoded(40_000);
+            assert_eq!([waiting.message_bytes(), call(100).message_bytes()], [60_000, 100]);
+            (0..20).for_each(|_| call(2000).decoded(2000));
+            assert_eq!(waiting.message_bytes(), 3000);
+        })
+        .await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_large_calls_wait_for_each_other() {

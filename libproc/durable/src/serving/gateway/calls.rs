@@ -22,7 +22,7 @@ use super::query;
 use crate::methods::client::Client;
 use crate::methods::encoded::{self, Format};
 use crate::methods::failure::Failure;
-use crate::methods::memory::calls::Expected;
+use crate::methods::memory::calls::{Expected, size_with_body};
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, sse};
 use crate::methods::{reply, sending};
@@ -147,31 +147,38 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
     }
 }
 
+type Replied = Result<(Outcome, usize), EntityError>;
+
 /// A decoded call of any method.
 trait Prepared: Detachable {
-    /// Returns the reply that it has received, as the body of a response.
-    fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError>;
+    /// Returns the reply that it has received, as the body of a response, and its [size](size_with_body).
+    fn into_body(self: Box<Self>, method: Method, format: Format) -> Replied;
 }
 
 impl<P: Accepts<M>, M: Wire + Clone> Prepared for Asked<P, M> {
-    fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError> {
+    fn into_body(self: Box<Self>, method: Method, format: Format) -> Replied {
         let reply = self.into_reply()?;
-        Ok(match format {
+        let body = match format {
             Format::Encoded => encoded::reply::<M>(&reply),
             Format::Json => reply::to_json(method, &reply),
-        })
+        };
+        let bytes = size_with_body(&reply, body.as_ref().map_or(0, Vec::len));
+        Ok((body, bytes))
     }
 }
 
 /// Decodes the body of a call. The string is the entity's key, for error messages.
-type Prepare = fn(&Receiver, &str, Format, Bytes) -> Result<Box<dyn Prepared>, Failure>;
+type Prepare =
+    fn(&Receiver, &str, Format, Bytes, &mut Expected) -> Result<Box<dyn Prepared>, Failure>;
 
 fn prepare<P: Accepts<M>, M: Wire + Clone>(
     to: &Receiver,
     key: &str,
     format: Format,
     body: Bytes,
+    expected: &mut Expected,
 ) -> Result<Box<dyn Prepared>, Failure> {
+    let length = body.len();
     let (message, json) = match format {
         Format::Json => {
             let (message, json) = parse_body::<M>(to.method.name, body)?;
@@ -179,6 +186,7 @@ fn prepare<P: Accepts<M>, M: Wire + Clone>(
         }
         Format::Encoded => (decode::<M>(to.method.name, &body)?, None),
     };
+    expected.decoded(size_with_body(&message, length));
     match Asked::<P, M>::new(message, json) {
         Ok(ask) => Ok(Box::new(ask)),
         Err(error) => Err(Failure::of_request(error, to.kind, key)),
@@ -210,23 +218,27 @@ impl Receiver {
         on_pending: Option<Rc<Notify>>,
     ) -> Outcome {
         let Receiver { kind, method, .. } = *self;
-        let mut expected = Expected::new(kind, method, &|| body.len());
+        let mut expected = Expected::of_body(kind, method, body.len());
         expected.admit().await?;
-        let mut ask = (self.prepare)(&self, &key, format, body)?;
+        let mut ask = (self.prepare)(&self, &key, format, body, &mut expected)?;
         // Only a request with an id can wait for a promise.
         let request = request.or_else(|| method.promised.map(|_| RequestId::new()));
         let terms =
             CallTerms { request, is_read: method.is_read, on_pending: on_pending.as_deref() };
         let sent = sending::send(&*self.entities, &key, &mut *ask, terms, &mut expected).await?;
+        let mut bytes = 0;
         let reply = match sent.and_then(|()| ask.into_body(method, format)) {
-            Ok(reply) => reply,
+            Ok((reply, measured)) => {
+                bytes = measured;
+                reply
+            }
             Err(EntityError::Ask(AskError::JsonReply(json))) if format == Format::Json => {
                 reply::of_json(method, *json)
             }
             Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
             Err(error) => Err(Box::pin(failure_of(self.client.store(), error, kind, &key)).await),
         }?;
-        expected.arrived(&|| reply.len()).map(|()| reply)
+        expected.arrived(&|| reply.len().max(bytes)).map(|()| reply)
     }
 }
 
