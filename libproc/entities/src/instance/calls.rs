@@ -19,6 +19,7 @@ use crate::instance::transaction::Returned;
 use crate::instance::writing::HELD_MAX;
 use crate::node::history::Happened;
 use crate::node::meters::CountsUnwinding;
+use crate::node::reply_sizes::size_of_encoded;
 
 /// Handles a stashed request.
 pub(crate) type Stashed<A> = Box<dyn FnOnce(&mut Shell<A>, &mut Context<Shell<A>>) + Send>;
@@ -194,7 +195,12 @@ fn run_once<A: On<M>, M: Wire>(
         (None, Soon::Later(_)) => Returned::default(),
     };
     result.failure = returned.error.as_deref().map(Happened::shortened);
-    result.reply_bytes = returned.reply.len();
+    result.reply_bytes = match &reply {
+        Soon::Now(value) if std::mem::needs_drop::<M::Result>() => {
+            size_of_encoded(value, returned.reply.len())
+        }
+        _ => returned.reply.len(),
+    };
     result.has_acted = inner.journal.has_changed();
     if A::RETURNS_PROMISE && returned.error.is_none() {
         let origin = inner.handler.take_origin();

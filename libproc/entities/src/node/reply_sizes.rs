@@ -14,6 +14,19 @@ pub(crate) const SMALL: usize = 32 << 10;
 /// The [`room`] of a call that only creates its promise, and then [waits by its id](crate::client::outcomes).
 pub(crate) const UNTIL_STORED: Option<NonZeroU8> = Some(NonZeroU8::MIN);
 
+/// Returns the size in bytes with which a message or a reply counts: the average of its copies, of which one in four is
+/// decoded.
+#[must_use]
+pub fn average_size(value: &dyn values::Value) -> usize {
+    let (size, overhead) = values::size_and_overhead_of(value);
+    size + overhead / 4
+}
+
+/// Like [`average_size`], for a reply whose encoding has this length. Skips the work if the result would be [`SMALL`].
+pub(crate) fn size_of_encoded(reply: &dyn values::Value, length: usize) -> usize {
+    if length < SMALL / 64 { length } else { length.max(average_size(reply)) }
+}
+
 /// The recent replies of one method.
 #[derive(Debug, Default)]
 pub struct ReplySizes(AtomicUsize);
@@ -57,6 +70,13 @@ pub(crate) fn room(bytes: usize) -> Option<NonZeroU8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn document_counts_with_its_size_in_memory() {
+        let rows = serde_json::json!(vec![serde_json::json!({"x": 1}); 1000]);
+        assert_eq!(size_of_encoded(&rows, 4003), 204_003);
+        assert_eq!(size_of_encoded(&"x".repeat(4000), 4003), 4003);
+    }
 
     #[test]
     fn call_must_expect_as_much_as_recent_replies_needed() {

@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use entities::__private::{Method, ReplySizes};
+use entities::__private::{Method, ReplySizes, average_size};
 use small_code::SortedMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -26,10 +26,8 @@ use crate::methods::failure::{Failure, Result};
 /// Number of copies that may exist of a message until it is stored, and of a reply until it has arrived.
 const MESSAGE_COPIES: usize = 16;
 const REPLY_COPIES: usize = 4;
-/// Number of copies of a message that are decoded. Of a reply, one is.
-const DECODED_COPIES: usize = 4;
-/// Size of a body in bytes from which its decoded value is measured. Its connection covers the value of a smaller one.
-const MEASURED: usize = 1 << 10;
+/// Size in bytes from which a message is freed while its call waits for a promise. Its connection covers a smaller one.
+const FREED: usize = 1 << 10;
 /// Maximum time for which a call waits for memory. Leaves time to handle it before its request times out.
 const WAIT: Duration = Duration::from_secs(20);
 /// Like [`WAIT`], for the outcome of a promise. A deletion of its entity spares that for three minutes.
@@ -78,19 +76,9 @@ pub(crate) fn release_reply() {
     let _ = CALLER.try_with(|caller| caller.reply.take()); // other tasks count nothing
 }
 
-/// Returns the average size of a value's copies in bytes, or 0 if its type owns no memory.
+/// Returns the [`average_size`] of a value, or 0 if its type owns no memory.
 pub(crate) fn size_of<T: serde::Serialize>(value: &T) -> usize {
     if std::mem::needs_drop::<T>() { average_size(value) } else { 0 }
-}
-
-fn average_size(value: &dyn values::Value) -> usize {
-    let (size, overhead) = values::size_and_overhead_of(value);
-    size + overhead / (MESSAGE_COPIES / DECODED_COPIES)
-}
-
-/// Like [`size_of`], for a value whose HTTP body has this `length`. Returns at least that.
-pub(crate) fn size_with_body<T: serde::Serialize>(value: &T, length: usize) -> usize {
-    if length < MEASURED { length } else { length.max(size_of(value)) }
 }
 
 /// A call, from before it is sent until its reply has arrived.
@@ -159,13 +147,14 @@ impl Expected {
     /// Like [`new`](Expected::new), for a call that is still an HTTP body of this length.
     pub(crate) fn of_body(kind: &'static str, method: Method, length: usize) -> Expected {
         let mut expected = Expected::new(kind, method, &|| length);
-        expected.is_body = length >= MEASURED;
+        expected.is_body = length > 0;
         expected
     }
 
-    /// Records the [size](size_with_body) of the message in the body.
+    /// Records the [size](size_of) of the message in the body.
     pub(crate) fn decoded(&mut self, bytes: usize) {
         if let (Some(recent), true) = (&self.recent, std::mem::take(&mut self.is_body)) {
+            let bytes = bytes.max(self.message_bytes);
             let faded = recent.expansion.load(Relaxed) * 15 / 16;
             recent.expansion.store(faded.max(bytes / self.message_bytes), Relaxed);
             self.message_bytes = bytes;
@@ -198,7 +187,7 @@ impl Expected {
 
     /// Returns true if the call must drop its message before it waits for its promise.
     pub(crate) fn is_large_promise(&self) -> bool {
-        self.is_promise && self.message_bytes >= LARGE
+        self.is_promise && self.message_bytes >= FREED
     }
 
     /// Returns the size of the reply for which memory is reserved. `None`: the call does not count.
@@ -285,6 +274,14 @@ mod tests {
     use super::*;
     use crate::methods::memory::Capacity;
 
+    #[test]
+    fn waiting_call_keeps_only_a_message_that_its_connection_covers() {
+        let mut method = Method::new("b", "B");
+        method.promised = Some(values::decoder::<u8>);
+        let is_freed = |length| Expected::of_body("a", method, length).is_large_promise();
+        assert_eq!([100, 2000, 15_000].map(is_freed), [false, true, true]);
+    }
+
     #[tokio::test]
     async fn body_is_expected_to_expand_like_recent_ones() {
         let capacity = Capacity { memory: 1 << 20, sockets: 1, excess: 0 };
@@ -292,7 +289,7 @@ mod tests {
         counted(Pool::new(capacity), Estimates::default(), async {
             let waiting = call(3000);
             call(2000).decoded(40_000);
-            assert_eq!([waiting.message_bytes(), call(100).message_bytes()], [60_000, 100]);
+            assert_eq!([waiting.message_bytes(), call(100).message_bytes()], [60_000, 2000]);
             (0..20).for_each(|_| call(2000).decoded(2000));
             assert_eq!(waiting.message_bytes(), 3000);
         })

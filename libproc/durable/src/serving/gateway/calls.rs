@@ -22,7 +22,7 @@ use super::query;
 use crate::methods::client::Client;
 use crate::methods::encoded::{self, Format};
 use crate::methods::failure::Failure;
-use crate::methods::memory::calls::{Expected, size_with_body};
+use crate::methods::memory::calls::{Expected, size_of};
 use crate::methods::store_state::failure_of;
 use crate::methods::subscription::{self, sse};
 use crate::methods::{reply, sending};
@@ -147,23 +147,19 @@ impl<A: Entity> MessageVisitor<A::Protocol> for Collector<A> {
     }
 }
 
-type Replied = Result<(Outcome, usize), EntityError>;
-
 /// A decoded call of any method.
 trait Prepared: Detachable {
-    /// Returns the reply that it has received, as the body of a response, and its [size](size_with_body).
-    fn into_body(self: Box<Self>, method: Method, format: Format) -> Replied;
+    /// Returns the reply that it has received, as the body of a response.
+    fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError>;
 }
 
 impl<P: Accepts<M>, M: Wire + Clone> Prepared for Asked<P, M> {
-    fn into_body(self: Box<Self>, method: Method, format: Format) -> Replied {
+    fn into_body(self: Box<Self>, method: Method, format: Format) -> Result<Outcome, EntityError> {
         let reply = self.into_reply()?;
-        let body = match format {
+        Ok(match format {
             Format::Encoded => encoded::reply::<M>(&reply),
             Format::Json => reply::to_json(method, &reply),
-        };
-        let bytes = size_with_body(&reply, body.as_ref().map_or(0, Vec::len));
-        Ok((body, bytes))
+        })
     }
 }
 
@@ -178,7 +174,6 @@ fn prepare<P: Accepts<M>, M: Wire + Clone>(
     body: Bytes,
     expected: &mut Expected,
 ) -> Result<Box<dyn Prepared>, Failure> {
-    let length = body.len();
     let (message, json) = match format {
         Format::Json => {
             let (message, json) = parse_body::<M>(to.method.name, body)?;
@@ -186,7 +181,7 @@ fn prepare<P: Accepts<M>, M: Wire + Clone>(
         }
         Format::Encoded => (decode::<M>(to.method.name, &body)?, None),
     };
-    expected.decoded(size_with_body(&message, length));
+    expected.decoded(size_of(&message));
     match Asked::<P, M>::new(message, json) {
         Ok(ask) => Ok(Box::new(ask)),
         Err(error) => Err(Failure::of_request(error, to.kind, key)),
@@ -226,19 +221,15 @@ impl Receiver {
         let terms =
             CallTerms { request, is_read: method.is_read, on_pending: on_pending.as_deref() };
         let sent = sending::send(&*self.entities, &key, &mut *ask, terms, &mut expected).await?;
-        let mut bytes = 0;
         let reply = match sent.and_then(|()| ask.into_body(method, format)) {
-            Ok((reply, measured)) => {
-                bytes = measured;
-                reply
-            }
+            Ok(reply) => reply,
             Err(EntityError::Ask(AskError::JsonReply(json))) if format == Format::Json => {
                 reply::of_json(method, *json)
             }
             Err(EntityError::Ask(AskError::Expired)) => Err(query::expired()),
             Err(error) => Err(Box::pin(failure_of(self.client.store(), error, kind, &key)).await),
         }?;
-        expected.arrived(&|| reply.len().max(bytes)).map(|()| reply)
+        expected.arrived(&|| reply.len()).map(|()| reply)
     }
 }
 

@@ -56,7 +56,7 @@ fn callers_wait_through_restarts_and_repeats_attach() {
 fn calls_with_large_arguments_get_each_kind_of_outcome() {
     test(async |office, _| {
         let lock = office.get::<Lock>("door");
-        let apply = |hours: u32| lock.apply_for(hours * HOUR, "x".repeat(20_000));
+        let apply = |hours: u32| lock.apply_for(hours * HOUR, "x".repeat(2000));
         assert_eq!([apply(0).await?, apply(1).await?], [Err(Refusal::Odd), Ok(1)]);
         let mut waiting = Vec::new();
         for call in [apply(1), apply(9).key("a"), apply(9).key("a"), apply(9)] {
