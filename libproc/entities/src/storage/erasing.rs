@@ -61,7 +61,7 @@ impl EntityStore {
                 if erase.apply(replies.iter_mut()) {
                     let value = encode_replies(&replies);
                     let erasure = set(&entry.name, Version::fresh(), value, Some(entry.version));
-                    // In one commit with the erasure, the copy needs almost no room. Repeating the erasure has no effect.
+                    // In one commit with the erasure, the copy needs almost no room. A second erasure has no effect.
                     if let Some(copy) = copy {
                         let changes =
                             if can_be_refused { vec![copy] } else { vec![copy, erasure.clone()] };

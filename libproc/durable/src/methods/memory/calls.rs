@@ -5,8 +5,8 @@
 //! returns the call, which then reserves more. A promise may be open for days, so its call reserves nothing from
 //! the time when the promise is stored until it has learned the size of the outcome.
 //!
-//! The size of a message is unknown until its body is decoded: a `serde_json::Value` can take 50 times as much. So a body
-//! is expected to expand as much as the recent ones of its method.
+//! The size of a message is unknown until its body is decoded: a `serde_json::Value` can take 50 times as much. So a
+//! body is expected to expand as much as the recent ones of its method.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
