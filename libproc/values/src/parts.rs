@@ -97,7 +97,7 @@ pub fn size_of(value: &dyn Value) -> usize {
 }
 
 /// Returns [`size_of`] a value, and an estimate of the further bytes that its lists and maps take in memory. For many
-/// small maps, that is 100 times as much.
+/// small maps, the overhead can be more than 100 times the size.
 #[must_use]
 pub fn size_and_overhead_of(value: &dyn Value) -> (usize, usize) {
     let sizes = |short: Writer| (short.size(), short.gaps.map_or(0, |gaps| gaps.overhead));

@@ -30,7 +30,7 @@ use crate::methods::subscription::undecodable;
 
 /// Time for which a call is repeated after its first failure.
 const REPEATING: Duration = Duration::from_secs(60);
-/// Like [`REPEATING`], once a promise is known to be open. A busy host may refuse the repeats of a waiting call.
+/// Replaces [`REPEATING`] after a response with status 202. It is longer, because a busy host may refuse new requests.
 const REPEATING_OPEN: Duration = Duration::from_secs(180);
 /// Maximum time for one attempt, unless it waits for a promise. A host answers within 31 seconds.
 const ATTEMPT: Duration = Duration::from_secs(35);

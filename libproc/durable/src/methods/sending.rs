@@ -18,7 +18,7 @@ pub(crate) async fn send(
     expected: &mut Expected,
 ) -> Result<Result<(), EntityError>> {
     let mut part = if expected.is_large_promise() { CallPart::Arguments } else { CallPart::Whole };
-    // The time until which a large outcome is requested again. `None`: the call knows of no such outcome.
+    // Deadline for retries to fetch a large outcome. `None`: the entity has not reported one yet.
     let mut retry_until = None;
     loop {
         match entities.send_call(key, ask, terms, part, expected.reply_bytes()).await {

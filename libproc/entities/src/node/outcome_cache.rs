@@ -16,7 +16,7 @@ use crate::forms::value::Encoded;
 use crate::node::background::spawn_worker;
 use crate::node::reply_sizes;
 
-/// Time for which an outcome waits for its caller. A deletion keeps the stored outcome for longer.
+/// Time after which an outcome that was not fetched leaves the cache. Its caller then reads it from the store.
 const KEPT: Duration = Duration::from_secs(60);
 /// The cache takes about this fraction of the host's memory at most.
 const MEMORY_SHARE: usize = 8;

@@ -40,7 +40,7 @@ tokio::task_local! {
     static CALLER: Caller;
 }
 
-/// The recent calls of one method.
+/// Statistics about the recent calls of one method.
 struct Recent {
     /// Predicts 0 bytes until the first reply.
     sizes: ReplySizes,
@@ -50,7 +50,7 @@ struct Recent {
     first_calls: Arc<Semaphore>,
 }
 
-/// The recent calls by kind and message.
+/// The statistics of each method, by the names of its message and of its kind of entity.
 #[derive(Clone, Default)]
 pub(crate) struct Estimates(Rc<RefCell<SortedMap<[&'static str; 2], Arc<Recent>>>>);
 
@@ -144,7 +144,7 @@ impl Expected {
         }
     }
 
-    /// Like [`new`](Expected::new), for a call that is still an HTTP body of this length.
+    /// Like [`new`](Expected::new), for an HTTP body of this length that is not decoded yet.
     pub(crate) fn of_body(kind: &'static str, method: Method, length: usize) -> Expected {
         let mut expected = Expected::new(kind, method, &|| length);
         expected.is_body = length > 0;
