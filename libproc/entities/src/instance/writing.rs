@@ -151,6 +151,9 @@ impl<A: Entity> Shell<A> {
     /// Starts the next write, if there are events to store. If everything is stored, stops the entity if that was
     /// requested, or begins the next `async` handler.
     pub(crate) fn write(&mut self, ctx: &mut Context<Self>) {
+        if let (Some(seat), Some(state)) = (self.inner.activity.seat(), &self.state) {
+            seat.measure(self.inner.journal.stored_bytes(), state);
+        }
         self.inner.activity.update_seat(|| self.inner.journal.stored_bytes());
         if self.inner.handler.is_async() {
             return; // the handler writes, and calls this at its end

@@ -8,6 +8,7 @@
 //! of them first waits for room again.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::node::copies::{Copies, Reservation};
 
 /// Estimated memory of an entity without its stored data, in bytes.
 const BASE: usize = 8 << 10;
-/// Estimated bytes of memory for each stored byte.
+/// Estimated bytes of memory for each stored byte, unless the lists and maps of a state take more.
 pub(crate) const EXPANSION: usize = 3;
 /// Change of an estimate in bytes from which it is recorded. Spares most messages the lock.
 const STEP: usize = 512;
@@ -263,6 +264,8 @@ impl Residents {
             residents: self.clone(),
             number,
             bytes: BASE,
+            overhead: 0,
+            measured_at: 0,
             flags,
             load: None,
             started: Instant::now(),
@@ -276,6 +279,9 @@ pub(crate) struct Seat {
     number: u64,
     /// The estimate that was recorded last.
     bytes: usize,
+    /// Estimated bytes of the lists and maps in the state, and the stored size at the time of that estimate.
+    overhead: usize,
+    measured_at: usize,
     flags: Arc<Flags>,
     /// `None`: the entity is not loading its state.
     load: Option<Reservation>,
@@ -307,11 +313,20 @@ impl Seat {
         self.residents.clock.lock().update(self.number, |resident| resident.stop = Some(stop));
     }
 
+    /// Estimates the lists and maps of the state again if the stored size has changed by more than a quarter.
+    pub(crate) fn measure(&mut self, stored: usize, state: &dyn values::Value) {
+        if stored.abs_diff(self.measured_at) > STEP.max(self.measured_at / 4) {
+            // An entity that stores events keeps running if its state cannot be serialized.
+            let sizes = catch_unwind(AssertUnwindSafe(|| values::size_and_overhead_of(state)));
+            (self.overhead, self.measured_at) = (sizes.map_or(0, |it| it.1), stored);
+        }
+    }
+
     /// Records that the entity has done something, how many bytes it has stored, and whether it has pending work.
     pub(crate) fn used(&mut self, stored: usize, is_busy: bool) {
         self.flags.was_used.store(true, Relaxed);
         self.flags.is_busy.store(is_busy, Relaxed);
-        let bytes = BASE + EXPANSION * stored;
+        let bytes = BASE + (EXPANSION * stored).max(stored + self.overhead);
         if bytes.abs_diff(self.bytes) >= STEP {
             let mut clock = self.residents.clock.lock();
             clock.growth = clock.growth.saturating_add(bytes.saturating_sub(self.bytes));
@@ -403,6 +418,22 @@ mod tests {
         assert!(first.begin_load_with(|| None).await);
         first.used(900_000, true);
         assert!(!second.begin_load_with(|| Some(90)).await);
+    }
+
+    #[test]
+    fn state_of_many_small_maps_counts_with_its_size_in_memory() {
+        let mut seat = Arc::new(Residents::default()).seat();
+        let mut estimate = |state: serde_json::Value| {
+            let stored = values::size_of(&state);
+            seat.measure(stored, &state);
+            seat.used(stored, false);
+            (seat.bytes - BASE) / stored
+        };
+        let document = |rows| vec![serde_json::json!({"x": 12, "y": 34}); rows].into();
+        for rows in [1000, 5000, 500] {
+            assert!((40..150).contains(&estimate(document(rows))), "{rows}");
+        }
+        assert_eq!(estimate("x".repeat(60_000).into()), EXPANSION);
     }
 
     #[tokio::test(start_paused = true)]
