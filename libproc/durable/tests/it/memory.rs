@@ -5,11 +5,11 @@ use std::convert::Infallible;
 use std::process::Command;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
+use axum::{Json, Router};
 use durable::entities::Store;
 use durable::libproc::{self, Node};
 use durable::prelude::*;
@@ -133,7 +133,31 @@ impl Shelf {
     }
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Sheet {
+    rows: Value,
+}
+
+#[entity]
+impl Sheet {
+    pub fn save(&mut self, rows: Value) {
+        self.rows = rows;
+    }
+
+    pub fn count(&self) -> usize {
+        self.rows.as_array().map_or(0, Vec::len)
+    }
+}
+
+/// Returns JSON of 16 KB, which takes 1.4 MB in memory.
+fn rows() -> Value {
+    vec![json!({"x": 1}); 2000].into()
+}
+
 fn routes() -> Router<Client> {
+    let save = async |State(client): State<Client>, Json(rows): Json<Value>| {
+        client.get::<Sheet>("a").save(rows).await
+    };
     let download = async |State(client): State<Client>, Path(key): Path<String>| {
         client.get::<Shelf>(key).file().await
     };
@@ -180,6 +204,7 @@ fn routes() -> Router<Client> {
     };
     Router::new()
         .route("/files/{key}", get(download).post(upload))
+        .route("/save", post(save))
         .route("/sized/{bytes}", get(sized))
         .route("/render", post(async || text(FILE)))
         .route("/order", get(order))
@@ -199,7 +224,8 @@ fn host() {
         let node =
             Node::builder().workers(2).substitute_workers().seeds([]).bind("127.0.0.1:0").await?;
         let store = Store::exclusive(&node, state::MemoryStorage::default()).await.unwrap();
-        let app = App::new("library").entity::<Shelf>().routes(|it| routes().with_state::<()>(it));
+        let app = App::new("library").entity::<Shelf>().entity::<Sheet>();
+        let app = app.routes(|it| routes().with_state::<()>(it));
         app.serve_store(node, store.memory(MEMORY as u64), |it| println!("{READY}{it}")).await
     });
     served.unwrap();
@@ -331,8 +357,31 @@ async fn arguments_of_waiting_calls_can_exceed_the_memory() {
 
 #[tokio::test]
 async fn small_bodies_that_expand_when_decoded_stay_within_the_memory() {
-    let body = json!({"rows": vec![json!({"x": 1}); 2000]}).to_string(); // 16 KB, and 1.4 MB in memory
+    let body = json!({"rows": rows()}).to_string();
     deliver_orders("POST /shelf/a/order_by HTTP/1.1", &body, 2 * TEXT).await;
+}
+
+#[tokio::test]
+async fn documents_that_routes_have_decoded_stay_within_the_memory() {
+    let (host, body) = (Host::start(), rows().to_string());
+    let head = "POST /save HTTP/1.1\r\nContent-Type: application/json";
+    for response in join_all((0..120).map(|_| host.response(head, &body, Duration::ZERO))).await {
+        assert!(response.starts_with(" OK"), "{response}");
+    }
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[tokio::test]
+async fn states_that_expand_when_decoded_stay_within_the_memory() {
+    let (host, body) = (Host::start(), json!({"rows": rows()}).to_string());
+    for (method, body, end) in [("save", &*body, "null"), ("count", "{}", "2000")] {
+        for key in 0..120 {
+            let head = format!("POST /sheet/{key}/{method} HTTP/1.1");
+            let response = host.response(&head, body, Duration::ZERO).await;
+            assert!(response.trim_end().ends_with(end), "{response}");
+        }
+    }
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
 /// Lets 200 calls wait at the same time, and gives them a large result. Each response must exceed `bytes`.

@@ -166,11 +166,22 @@ impl Expected {
         self.message_bytes * recent.map_or(1, |it| it.expansion.load(Relaxed))
     }
 
+    /// Counts the message of a route's call, or fails if it does not fit. `None`: it is small, or not decoded yet.
+    fn count_message(&self) -> Result<Option<Reservation>> {
+        let bytes = self.message_bytes;
+        match CALLER.try_with(|it| it.pool.clone()).ok().filter(|_| !self.is_body && bytes >= LARGE)
+        {
+            Some(pool) if !pool.fits(Use::Message, bytes) => Err(exhausted()),
+            pool => Ok(pool.map(|it| it.count(Use::Message, bytes))),
+        }
+    }
+
     /// Waits until the call may be sent.
     pub(crate) async fn admit(&mut self) -> Result {
         let Some(recent) = &self.recent else { return Ok(()) };
         let expects_small = self.is_promise || (1..LARGE).contains(&recent.sizes.bytes());
         if self.message_bytes() >= LARGE || !expects_small {
+            let _waiting = self.count_message()?;
             if !self.is_promise {
                 self.first = Box::pin(recent.await_first()).await;
             }
@@ -309,7 +320,7 @@ mod tests {
         ] {
             let (running, peak) = (Cell::new(0), Cell::new(0));
             let call = async |_| {
-                let mut call = Expected::new("a", Method::new("b", "B"), &|| message);
+                let mut call = Expected::of_body("a", Method::new("b", "B"), message);
                 call.admit().await?;
                 running.update(|count| count + 1);
                 peak.update(|peak| peak.max(running.get()));

@@ -36,6 +36,8 @@ pub(crate) enum Use {
     LongLived,
     /// The body of a request, from before it is read.
     Request,
+    /// The message of a route's call that waits for [`Use::Handling`]. If it does not fit, the call fails to free it.
+    Message,
     /// The copies of a call and of its expected reply, on this host and on that of the entity.
     Handling,
     /// Replies, responses and events that wait for their client.
@@ -151,10 +153,14 @@ impl Ledger {
                 // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
                 let is_alone =
                     count == 0 && !self.has_backlog() && (output < LARGE || bytes <= safe);
+                // Bodies wait while messages use up their share, because the calls of their routes would fail.
+                let ahead =
+                    if purpose == Use::Request { 2 * self.bytes[Use::Message as usize] } else { 0 };
                 is_alone
-                    || (own + output <= reserve && expected + bytes <= safe)
+                    || (own + output + ahead <= reserve && expected + bytes <= safe)
                     || expected + bytes <= below(WAIT_PERCENT, percent).min(unreserved)
             }
+            Use::Message => count == 0 || own <= reserve / 2 || read().percent < REFUSE_PERCENT,
             Use::Output => {
                 // Events continue while large responses are refused.
                 let assured = if bytes == 0 { reserve + reserve / 2 } else { reserve };
@@ -173,7 +179,7 @@ fn of_connections(amounts: &[usize; USES]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::Use::{Call, Handling, Health, LongLived, Output, Request, Route};
+    use super::Use::{Call, Handling, Health, LongLived, Message, Output, Request, Route};
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -218,6 +224,8 @@ mod tests {
             (LongLived, STREAM, [10_752, 1024, 0]),
             (LongLived, CONNECTION, [1792, 1024, 0]),
             (Request, MIB, [96, 32, 1]),
+            (Message, MIB, [20_000, 16, 16]),
+            (Message, 500 * MIB, [20_000, 1, 1]),
             (Handling, 500 * MIB, [1, 1, 1]),
             (Output, MIB, [20_000, 32, 16]),
         ] {
@@ -245,6 +253,13 @@ mod tests {
         assert_eq!(fits(&host), [true, true]);
         host.add(Output, 4 * MIB);
         assert_eq!(fits(&host), [true, false]);
+    }
+
+    #[test]
+    fn bodies_wait_while_messages_fill_the_host_and_these_are_still_handled() {
+        let mut host = host(256, usize::MAX);
+        fill(&mut host, Message, MIB, 70);
+        assert_eq!([Request, Handling].map(|it| fill(&mut host, it, MIB, 70)), [1, 32]);
     }
 
     #[test]
