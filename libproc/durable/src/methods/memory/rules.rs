@@ -128,6 +128,7 @@ impl Ledger {
         let (connections, open) = (of_connections(&self.bytes), self.connections());
         let room = (memory / 2 - reserve).max(CONNECTIONS_MIN * CONNECTION);
         let for_requests = open - self.counts[Use::LongLived as usize];
+        let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
         match purpose {
             Use::Health => count < excess,
             Use::Call | Use::Route
@@ -147,7 +148,6 @@ impl Ledger {
             }
             Use::Request | Use::Handling => {
                 let Reading { percent, enforced_percent } = read();
-                let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
                 let safe = below(CRITICAL_PERCENT, enforced_percent);
                 let unreserved = (memory / 2 - reserve).saturating_sub(connections);
                 // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
@@ -160,7 +160,13 @@ impl Ledger {
                     || (own + output + ahead <= reserve && expected + bytes <= safe)
                     || expected + bytes <= below(WAIT_PERCENT, percent).min(unreserved)
             }
-            Use::Message => count == 0 || own <= reserve / 2 || read().percent < REFUSE_PERCENT,
+            Use::Message if count == 0 => true,
+            Use::Message => {
+                let Reading { percent, enforced_percent } = read();
+                // A decoded message takes up to four times the size with which it counts.
+                let safe = below(CRITICAL_PERCENT, enforced_percent) / 4;
+                percent < REFUSE_PERCENT || own <= safe.min(reserve / 2)
+            }
             Use::Output => {
                 // Events continue while large responses are refused.
                 let assured = if bytes == 0 { reserve + reserve / 2 } else { reserve };
@@ -224,7 +230,7 @@ mod tests {
             (LongLived, STREAM, [10_752, 1024, 0]),
             (LongLived, CONNECTION, [1792, 1024, 0]),
             (Request, MIB, [96, 32, 1]),
-            (Message, MIB, [20_000, 16, 16]),
+            (Message, MIB, [20_000, 16, 1]),
             (Message, 500 * MIB, [20_000, 1, 1]),
             (Handling, 500 * MIB, [1, 1, 1]),
             (Output, MIB, [20_000, 32, 16]),
@@ -260,6 +266,16 @@ mod tests {
         let mut host = host(256, usize::MAX);
         fill(&mut host, Message, MIB, 70);
         assert_eq!([Request, Handling].map(|it| fill(&mut host, it, MIB, 70)), [1, 32]);
+    }
+
+    #[test]
+    fn decoded_messages_fit_below_the_kernels_limit() {
+        let mut host = host(128, usize::MAX);
+        host.add(Message, 3 * MIB);
+        let fits = |enforced_percent| {
+            host.fits(Message, MIB, || Reading { percent: 80, enforced_percent })
+        };
+        assert_eq!([0, 75, 80].map(fits), [true, true, false]);
     }
 
     #[test]
