@@ -267,7 +267,7 @@ proptest! {
     fn no_answer_causes_a_panic_or_gains_a_right(answers in proptest::collection::vec(any_orders(), 1..8)) {
         let mut cluster = cluster(1);
         for mut orders in answers {
-            // A task that is added again after its end may reuse its id. Masters allow that, but `Stage` panics.
+            // Skips tasks that have ended: they could reuse a task id, which only the simulated master rejects.
             for (id, _) in cluster.tasks().iter().filter(|(_, it)| it.state.is_terminal()) {
                 let ended = record::attempt_of(id).map(|(key, ..)| key);
                 orders.added.retain(|added| !is_valid(&added.id) || Some(key(&added.id)) != ended);

@@ -163,7 +163,7 @@ impl Ledger {
             Use::Message if count == 0 => true,
             Use::Message => {
                 let Reading { percent, enforced_percent } = read();
-                // A decoded message takes up to four times the size with which it counts.
+                // After decoding, a message can take four times the memory that is reserved for it.
                 let safe = below(CRITICAL_PERCENT, enforced_percent) / 4;
                 percent < REFUSE_PERCENT || own <= safe.min(reserve / 2)
             }
