@@ -188,14 +188,13 @@ pub enum NotStarted {
 }
 
 impl NotStarted {
-    /// Returns true if another host may be able to start the entity.
+    /// Returns true if another host may be able to start the entity, and should then keep it.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
-            NotStarted::Unreadable(_) | NotStarted::Ended(_) => true,
+            NotStarted::Unreadable(_) | NotStarted::Ended(_) | NotStarted::HostFull => true,
             NotStarted::NoLease
             | NotStarted::Store(_)
             | NotStarted::StoreFull
-            | NotStarted::HostFull
             | NotStarted::Ask(_) => false,
         }
     }
