@@ -2,14 +2,13 @@
 //!
 //! `rules` decides what fits, and `calls` reserves memory for the calls that a request causes.
 
-pub(crate) mod allocator;
 pub(crate) mod calls;
 mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use entities::__private::memory_percent;
+use entities::__private::{memory_percent, release_if_due};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -18,9 +17,8 @@ use crate::methods::failure::Failure;
 pub(crate) use rules::{CONNECTION, Capacity, LARGE, STREAM, Use};
 use rules::{Ledger, Reading, USES};
 
-/// Percentage of the kernel's limit from which freed memory is returned, and the minimum interval for that.
+/// Percentage of the host's memory from which the kernel's limit is read too.
 const TIGHT_PERCENT: usize = 50;
-const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A reading of the real memory is reused for this time, this number of decisions, and decisions about this many bytes.
 const READING_AGE: Duration = Duration::from_millis(50);
 const READING_USES: usize = 16;
@@ -48,7 +46,6 @@ struct Gauge {
     last: Reading,
     expiry: Instant,
     bytes_left: usize,
-    next_release: Instant,
 }
 
 impl Gauge {
@@ -56,9 +53,7 @@ impl Gauge {
         self.bytes_left = self.bytes_left.saturating_sub(bytes.max(READING_BYTES / READING_USES));
         if self.bytes_left == 0 || self.expiry <= Instant::now() {
             self.measure();
-            if self.last.enforced_percent >= TIGHT_PERCENT && self.next_release <= Instant::now() {
-                allocator::release_free_memory();
-                self.next_release = Instant::now() + RELEASE_INTERVAL;
+            if release_if_due(self.last.enforced_percent) {
                 self.measure();
             }
             (self.expiry, self.bytes_left) = (Instant::now() + READING_AGE, READING_BYTES);
@@ -90,8 +85,7 @@ impl Drop for Reservation {
 impl Pool {
     pub(crate) fn new(capacity: Capacity) -> Arc<Pool> {
         let (memory, expiry) = (capacity.memory, Instant::now());
-        let mut gauge =
-            Gauge { memory, last: Reading::default(), expiry, bytes_left: 0, next_release: expiry };
+        let mut gauge = Gauge { memory, last: Reading::default(), expiry, bytes_left: 0 };
         gauge.read(0); // the program may have filled a cache
         let state = Mutex::new(State { ledger: Ledger::new(capacity), gauge, shortage: None });
         Arc::new(Pool { state, queues: Default::default(), released: Notify::new() })

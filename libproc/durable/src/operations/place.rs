@@ -79,7 +79,7 @@ impl Place {
     /// # Errors
     /// If it is missing, locked, damaged or unreachable.
     pub async fn open(&self, name: &str, purpose: Purpose) -> Result<Opened> {
-        crate::methods::memory::allocator::configure();
+        entities::__private::configure_allocator();
         let may_be_new = matches!(purpose, Purpose::Serve | Purpose::Create);
         let mut new_file = NewFile(None);
         let source = match self {

@@ -140,6 +140,10 @@ struct Sheet {
 
 #[entity]
 impl Sheet {
+    pub fn reset(&mut self) {
+        self.rows = rows();
+    }
+
     pub fn save(&mut self, rows: Value) {
         self.rows = rows;
     }
@@ -157,6 +161,20 @@ fn rows() -> Value {
 fn routes() -> Router<Client> {
     let save = async |State(client): State<Client>, Json(rows): Json<Value>| {
         client.get::<Sheet>("a").save(rows).await
+    };
+    // Like the calls from another host, those of a spawned task bypass the pool. The states take 50 MB.
+    let replace = async |State(client): State<Client>| {
+        let replaced = async move {
+            let sheets = Vec::from_iter((0..36).map(|key| client.get::<Sheet>(key.to_string())));
+            for sheet in &sheets {
+                sheet.reset().await?;
+            }
+            for sheet in &sheets {
+                sheet.save(vec![json!({"x": 2}); 2000].into()).await?;
+            }
+            Ok::<_, Failure>(())
+        };
+        tokio::spawn(replaced).await.unwrap()
     };
     let download = async |State(client): State<Client>, Path(key): Path<String>| {
         client.get::<Shelf>(key).file().await
@@ -205,6 +223,7 @@ fn routes() -> Router<Client> {
     Router::new()
         .route("/files/{key}", get(download).post(upload))
         .route("/save", post(save))
+        .route("/replace", post(replace))
         .route("/sized/{bytes}", get(sized))
         .route("/render", post(async || text(FILE)))
         .route("/order", get(order))
@@ -238,7 +257,10 @@ struct Host {
 
 impl Host {
     fn start() -> Host {
-        let mut command = Command::new(std::env::current_exe().unwrap());
+        Host::start_with(Command::new(std::env::current_exe().unwrap()))
+    }
+
+    fn start_with(mut command: Command) -> Host {
         command.args(["--exact", "memory::host", "--nocapture"]).env(IS_HOST, "1");
         let program = Program::start(command);
         let line = program.line(|line| line.contains(READY));
@@ -443,7 +465,36 @@ async fn large_stored_replies_need_no_memory_of_their_entity() {
     assert!(host.peak() < 2 * CALLS * TEXT, "the host has used {} MB", host.peak() >> 20);
 }
 
-/// Runs this test again in a child process, whose `/proc/meminfo` reports only [`MEMORY`] bytes.
+/// Returns a command for these tests whose `/proc/meminfo` reports only [`MEMORY`] bytes, and the file with that text.
+/// `None`: the test is not tried.
+#[cfg(target_env = "gnu")]
+fn on_small_machine() -> Option<(Command, tempfile::NamedTempFile)> {
+    let meminfo = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&meminfo, format!("MemTotal: {} kB\n", MEMORY >> 10)).unwrap();
+    let command = |program: &std::path::Path| {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /proc/meminfo && exec "$@""#]);
+        command.arg(meminfo.path()).arg(program).env(IS_HOST, "1");
+        command
+    };
+    if !command("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
+        test_rig::not_tried("this needs unshare, and the right to create namespaces");
+        return None;
+    }
+    Some((command(&std::env::current_exe().unwrap()), meminfo))
+}
+
+#[cfg(target_env = "gnu")]
+#[tokio::test]
+async fn states_that_are_replaced_from_another_thread_count_once() {
+    let Some((command, _meminfo)) = on_small_machine() else { return };
+    let host = Host::start_with(command);
+    let response = host.response("POST /replace HTTP/1.1", "", Duration::ZERO).await;
+    assert!(response.starts_with(" OK"), "{response}");
+    assert!(host.peak() < MEMORY / 3 * 2, "the host has used {} MB", host.peak() >> 20);
+}
+
+/// Runs this test again in a child process on a small machine.
 #[cfg(target_env = "gnu")]
 #[test]
 fn small_host_without_a_file_returns_freed_memory() {
@@ -461,18 +512,7 @@ fn small_host_without_a_file_returns_freed_memory() {
         let kept = memory_percent(BLOCK).unwrap().saturating_sub(before);
         return assert!(kept < 50, "the host has kept {kept} % of a freed block");
     }
-    let meminfo = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&meminfo, format!("MemTotal: {} kB\n", MEMORY >> 10)).unwrap();
-    let on_small_machine = |program: &std::path::Path| {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /proc/meminfo && exec "$@""#]);
-        command.arg(meminfo.path()).arg(program).env(IS_HOST, "1");
-        command
-    };
-    if !on_small_machine("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
-        return test_rig::not_tried("this needs unshare, and the right to create namespaces");
-    }
-    let mut test = on_small_machine(&std::env::current_exe().unwrap());
+    let Some((mut test, _meminfo)) = on_small_machine() else { return };
     test.args(["--exact", "memory::small_host_without_a_file_returns_freed_memory"]);
     assert_contains!(String::from_utf8_lossy(&test.output().unwrap().stdout), "ok. 1 passed");
 }

@@ -1,5 +1,6 @@
 //! The resources that the entities of a node share: clock, memory, metrics and background work.
 
+pub(crate) mod allocator;
 pub(crate) mod attempts;
 pub(crate) mod background;
 pub(crate) mod clock;

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
+use crate::node::allocator;
 use crate::node::copies::{Copies, Reservation};
 
 /// Estimated memory of an entity without its stored data, in bytes.
@@ -334,6 +335,11 @@ impl Seat {
             clock.update(self.number, |resident| resident.bytes = bytes);
             clock.shrink(self.residents.limit());
         }
+    }
+
+    /// Records that the entity writes, and so may have replaced its state.
+    pub(crate) fn note_write(&self) {
+        allocator::note_write(self.bytes - BASE);
     }
 
     /// Returns true if the entity was asked to stop, to make room.
