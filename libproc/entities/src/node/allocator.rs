@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::node::memory::{limit, memory_percent};
+use crate::node::memory::{limit, used_percent};
 
 /// Hosts with a memory limit below this number of bytes return freed memory early.
 const SMALL_LIMIT: usize = 1 << 30;
@@ -51,8 +51,7 @@ pub fn release_if_due(percent: usize) -> bool {
         percent >= TIGHT_PERCENT && last.is_none_or(|it| it.is_outdated(percent, Instant::now()));
     if is_due {
         release_free_memory();
-        let percent = memory_percent(usize::MAX).unwrap_or(0);
-        *last = Some(Release { time: Instant::now(), percent });
+        *last = Some(Release { time: Instant::now(), percent: used_percent() });
     }
     is_due
 }
@@ -68,7 +67,7 @@ pub(crate) fn note_write(bytes: usize) {
     if WRITTEN.get() >= READING_BYTES
         && READ.get().is_none_or(|it| it.elapsed() >= READING_INTERVAL)
     {
-        release_if_due(memory_percent(usize::MAX).unwrap_or(0));
+        release_if_due(used_percent());
         WRITTEN.set(0);
         READ.set(Some(Instant::now()));
     }
@@ -102,6 +101,7 @@ mod tests {
     use std::hint::black_box;
 
     use super::*;
+    use crate::node::memory::memory_percent;
 
     #[test]
     fn memory_is_released_sooner_the_less_is_left() {

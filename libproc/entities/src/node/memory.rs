@@ -3,9 +3,6 @@
 use std::fs::read_to_string;
 use std::path::Path;
 
-/// Percentage of the limit from which memory is short.
-const SHORT_PERCENT: usize = 80;
-
 /// Returns the lowest limit of this process's control groups, or the memory of the machine, in bytes.
 #[must_use]
 pub fn limit() -> usize {
@@ -22,9 +19,9 @@ pub fn memory_percent(allowed: usize) -> Option<usize> {
     Some(bytes_in("/proc/self/status", "RssAnon:")? / (limit().min(allowed) / 100).max(1))
 }
 
-/// Returns [`memory_percent`] if the limit is nearly reached.
-pub(crate) fn shortage() -> Option<usize> {
-    memory_percent(usize::MAX).filter(|used| *used >= SHORT_PERCENT)
+/// Returns the percentage of its memory limit that this process uses, or 0 if that is unknown.
+pub(crate) fn used_percent() -> usize {
+    memory_percent(usize::MAX).unwrap_or(0)
 }
 
 fn bytes_in(file: &str, label: &str) -> Option<usize> {

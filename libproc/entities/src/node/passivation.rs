@@ -1,8 +1,8 @@
 //! Keeps the running entities of a host within its memory, by stopping those that were not used recently.
 //!
 //! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn
-//! clears it, or stops the entity if it is clear. Sizes are estimates, so the real memory has the last word: while it
-//! is short, no more entities run than before, and only then is a start refused.
+//! clears it, or stops the entity if it is clear. Sizes are estimates, so the real memory decides too: once half of it
+//! is used, entities without work stop to make room for others. A start is refused only if the real memory is short.
 //!
 //! The size of a stored state is unknown until it is read. So only a few entities load their states at once, and each
 //! of them first waits for room again.
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::allocator;
 use crate::node::copies::{Copies, Reservation};
+use crate::node::memory::used_percent;
 
 /// Estimated memory of an entity without its stored data, in bytes.
 const BASE: usize = 8 << 10;
@@ -29,6 +30,10 @@ const STEP: usize = 512;
 /// Percentage of the memory from which entities stop, and up to which others start without waiting for that.
 const STOP_PERCENT: usize = 45;
 const FULL_PERCENT: usize = 50;
+/// Percentage of the real memory from which it is short.
+const SHORT_PERCENT: usize = 80;
+/// Percentage of the memory that the estimates may reach unless it is short, also if a cache uses the rest.
+const ASSURED_PERCENT: usize = 15;
 /// Maximum number of entities that the hand passes at a time.
 const PASSED_MAX: usize = 256;
 /// Growth of the estimates in bytes after which the real memory is read again.
@@ -64,7 +69,6 @@ pub(crate) struct Residents {
     pub(crate) writes: Arc<Copies>,
 }
 
-#[derive(Default)]
 struct Clock {
     residents: BTreeMap<u64, Resident>,
     /// Number of the next resident, and of the one that the hand passes next.
@@ -75,8 +79,11 @@ struct Clock {
     leaving: usize,
     /// Sum of the increases of estimates since the real memory was read.
     growth: usize,
-    /// The highest percentage of the memory during the present shortage, and the sum of the estimates that is allowed
-    /// since. `None`: memory is not short.
+    /// Returns the percentage of the real memory that is used.
+    read: fn() -> usize,
+    is_short: bool,
+    /// The percentage of the real memory at which the allowed sum of the estimates was set, and that sum. `None`: less
+    /// than [`FULL_PERCENT`] is used.
     ceiling: Option<(usize, usize)>,
     /// Time of the last warning about refused starts. `None`: there was none.
     warned: Option<Instant>,
@@ -96,9 +103,29 @@ struct Flags {
     is_busy: AtomicBool,
 }
 
+impl Default for Clock {
+    fn default() -> Clock {
+        Clock {
+            residents: BTreeMap::new(),
+            next: 0,
+            hand: 0,
+            bytes: 0,
+            leaving: 0,
+            growth: 0,
+            read: used_percent,
+            is_short: false,
+            ceiling: None,
+            warned: None,
+        }
+    }
+}
+
 impl Clock {
     /// Asks entities to stop, until the others fit into their share of the memory `limit`.
     fn shrink(&mut self, limit: usize) {
+        if self.growth >= GROWTH_PER_READING {
+            self.observe();
+        }
         let target = self.share(limit, STOP_PERCENT);
         for _ in 0..PASSED_MAX.min(2 * self.residents.len()) {
             if self.bytes - self.leaving <= target {
@@ -121,20 +148,23 @@ impl Clock {
         }
     }
 
-    /// Lowers the ceiling whenever a shortage grows. The allocator keeps freed memory, so a shortage does not shrink
-    /// with it.
-    fn observe(&mut self, shortage: Option<usize>) {
-        self.growth = 0;
+    /// Lowers the ceiling whenever the real memory grows. That may not shrink when entities stop, because the allocator
+    /// keeps freed memory.
+    fn observe(&mut self) {
+        let (percent, was_short) = ((self.read)(), self.is_short);
+        (self.growth, self.is_short) = (0, percent >= SHORT_PERCENT);
         let lower = (self.bytes - self.bytes / 20).max(RESIDENTS_MIN * BASE);
-        self.ceiling = shortage.map(|percent| match self.ceiling {
-            Some((highest, bytes)) if percent <= highest => (highest, bytes),
+        self.ceiling = (percent >= FULL_PERCENT).then_some(match self.ceiling {
+            Some(kept @ (highest, _)) if percent <= highest && was_short == self.is_short => kept,
             _ => (percent, lower),
         });
     }
 
     /// Returns the sum of the estimates at a percentage of the memory `limit`.
     fn share(&self, limit: usize, percent: usize) -> usize {
-        let ceiling = self.ceiling.map_or(usize::MAX, |(_, bytes)| bytes / FULL_PERCENT * percent);
+        let assured = if self.is_short { 0 } else { limit / 100 * ASSURED_PERCENT };
+        let ceiling =
+            self.ceiling.map_or(usize::MAX, |it| it.1.max(assured) / FULL_PERCENT * percent);
         (limit / 100 * percent).min(ceiling)
     }
 
@@ -187,7 +217,7 @@ impl Residents {
     /// Returns true if memory is short, or the entities exceed their share of it.
     pub(crate) fn is_crowded(&self) -> bool {
         let clock = self.clock.lock();
-        clock.ceiling.is_some() || clock.bytes > clock.share(self.limit(), FULL_PERCENT)
+        clock.is_short || clock.bytes > clock.share(self.limit(), FULL_PERCENT)
     }
 
     pub(crate) fn limit(&self) -> usize {
@@ -196,36 +226,25 @@ impl Residents {
 
     /// Waits until another entity may start. `None`: there is no room. Without `may_stop`, the entity is not counted.
     pub(crate) async fn admit(self: &Arc<Self>, may_stop: bool) -> Option<Admitted<'_>> {
-        self.admit_with(may_stop, crate::node::memory::shortage).await
-    }
-
-    async fn admit_with(
-        self: &Arc<Self>,
-        may_stop: bool,
-        shortage: fn() -> Option<usize>,
-    ) -> Option<Admitted<'_>> {
         if !may_stop || self.limit.get().is_none() {
             return Some(Admitted(None));
         }
         let until = Instant::now() + PATIENCE;
         let permit = self.starts.acquire().await.ok()?;
-        self.await_room(until, shortage).await.then(|| Admitted(Some((self.seat(), permit))))
+        self.await_room(until).await.then(|| Admitted(Some((self.seat(), permit))))
     }
 
     /// Returns false if there is no room at the time `until`.
-    async fn await_room(&self, until: Instant, shortage: fn() -> Option<usize>) -> bool {
+    async fn await_room(&self, until: Instant) -> bool {
         let mut pause = AGAIN;
         loop {
             let (is_full, is_shrinking, is_short) = {
                 let mut clock = self.clock.lock();
-                if clock.growth >= GROWTH_PER_READING {
-                    clock.observe(shortage());
-                }
                 clock.shrink(self.limit());
                 (
                     clock.bytes > clock.share(self.limit(), FULL_PERCENT),
                     clock.leaving > 0,
-                    clock.ceiling.is_some(),
+                    clock.is_short,
                 )
             };
             let is_late = Instant::now() >= until;
@@ -235,7 +254,7 @@ impl Residents {
             if is_late {
                 // No start follows that would notice the end of the shortage.
                 let mut clock = self.clock.lock();
-                clock.observe(shortage());
+                clock.observe();
                 if clock.warned.is_none_or(|warned| warned.elapsed() >= WARNING) {
                     clock.warned = Some(Instant::now());
                     tracing::warn!(
@@ -292,12 +311,8 @@ pub(crate) struct Seat {
 impl Seat {
     /// Waits until the entity may load its stored state. Returns false if there is no room.
     pub(crate) async fn begin_load(&mut self) -> bool {
-        self.begin_load_with(crate::node::memory::shortage).await
-    }
-
-    async fn begin_load_with(&mut self, shortage: fn() -> Option<usize>) -> bool {
         self.load = Some(self.residents.reads.clone().reserve().await);
-        self.residents.await_room(Instant::now() + LOAD_PATIENCE, shortage).await
+        self.residents.await_room(Instant::now() + LOAD_PATIENCE).await
     }
 
     /// Returns true if the request that has started the entity may still be on its way.
@@ -378,15 +393,11 @@ mod tests {
     }
 
     impl Host {
-        async fn start(
-            &mut self,
-            key: u32,
-            is_busy: bool,
-            shortage: fn() -> Option<usize>,
-        ) -> bool {
+        async fn start(&mut self, key: u32, is_busy: bool, read: fn() -> usize) -> bool {
             self.residents.set_limit(LIMIT);
             let residents = self.residents.clone();
-            let admitted = residents.admit_with(true, shortage).await;
+            residents.clock.lock().read = read;
+            let admitted = residents.admit(true).await;
             self.stop_asked();
             let Some(admitted) = admitted else { return false };
             let (mut seat, asked) = (admitted.into_seat().unwrap(), self.asked.clone());
@@ -407,7 +418,7 @@ mod tests {
     async fn entities_that_are_used_or_busy_outlast_the_others() {
         let mut host = Host::default();
         for key in 0..1000 {
-            assert!(host.start(key, key == 0, || None).await);
+            assert!(host.start(key, key == 0, || 0).await);
             host.seats.get_mut(&7).into_iter().for_each(|seat| seat.used(0, false));
             assert!(host.seats.len() <= 46);
         }
@@ -421,9 +432,10 @@ mod tests {
         let residents = Arc::new(Residents::default());
         residents.set_limit(128 << 20);
         let [mut first, mut second] = [residents.seat(), residents.seat()];
-        assert!(first.begin_load_with(|| None).await);
+        assert!(first.begin_load().await);
+        residents.clock.lock().read = || 90;
         first.used(900_000, true);
-        assert!(!second.begin_load_with(|| Some(90)).await);
+        assert!(!second.begin_load().await);
     }
 
     #[test]
@@ -446,7 +458,7 @@ mod tests {
     async fn entity_that_grows_makes_others_stop() {
         let mut host = Host::default();
         for key in 0..40 {
-            host.start(key, false, || None).await;
+            host.start(key, false, || 0).await;
         }
         host.seats.get_mut(&39).unwrap().used(7 * BASE, false);
         host.stop_asked();
@@ -457,14 +469,14 @@ mod tests {
     async fn start_is_refused_only_if_all_are_busy_and_memory_is_really_short() {
         let mut host = Host::default();
         for key in 0..200 {
-            assert!(host.start(key, true, || None).await);
+            assert!(host.start(key, true, || 0).await);
         }
         for key in 200..224 {
-            assert!(host.start(key, true, || Some(90)).await);
+            assert!(host.start(key, true, || 90).await);
         }
-        assert!(!host.start(224, false, || Some(90)).await);
+        assert!(!host.start(224, false, || 90).await);
         host.seats.retain(|key, _| *key < 40);
-        assert!(host.start(224, false, || Some(90)).await);
+        assert!(host.start(224, false, || 90).await);
     }
 
     #[tokio::test(start_paused = true)]
@@ -473,10 +485,39 @@ mod tests {
         host.residents.set_limit(100 * LIMIT);
         for key in 0..1000 {
             assert!(
-                host.start(key, false, if key < 128 { || None } else { || Some(80) }).await
-                    || key == 128
+                host.start(key, false, if key < 128 { || 0 } else { || 80 }).await || key == 128
             );
         }
         assert!((100..128).contains(&host.seats.len()), "{}", host.seats.len());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_entities_make_room_once_half_of_the_real_memory_is_used() {
+        // The estimates would allow 4,500 entities, and 1,350 are assured.
+        for (half_at, is_busy, expected) in
+            [(2500, false, 2000..2500), (0, false, 1300..1400), (2500, true, 5000..5001)]
+        {
+            let mut host = Host::default();
+            host.residents.set_limit(100 * LIMIT);
+            for key in 0..5000 {
+                assert!(host.start(key, is_busy, if key < half_at { || 49 } else { || 50 }).await);
+            }
+            assert!(expected.contains(&host.seats.len()), "{half_at}: {}", host.seats.len());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn real_memory_is_read_when_entities_grow_without_a_start() {
+        let mut host = Host::default();
+        host.residents.set_limit(10 * LIMIT);
+        for key in 0..300 {
+            host.start(key, false, || 0).await;
+        }
+        host.residents.clock.lock().read = || 60;
+        host.seats.get_mut(&299).unwrap().used(11 * BASE, true);
+        host.stop_asked();
+        host.seats.get_mut(&299).unwrap().used(12 * BASE, true);
+        host.stop_asked();
+        assert!(host.seats.len() < 270, "{}", host.seats.len());
     }
 }
