@@ -17,7 +17,7 @@ use crate::methods::failure::Failure;
 pub(crate) use rules::{CONNECTION, Capacity, LARGE, STREAM, Use};
 use rules::{Ledger, Reading, USES};
 
-/// Percentage of the host's memory from which the kernel's limit is read too.
+/// Once the host uses this percentage of its memory, its usage is also compared with the kernel's limit.
 const TIGHT_PERCENT: usize = 50;
 /// A reading of the real memory is reused for this time, this number of decisions, and decisions about this many bytes.
 const READING_AGE: Duration = Duration::from_millis(50);

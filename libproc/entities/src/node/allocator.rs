@@ -11,7 +11,7 @@ use crate::node::memory::{limit, used_percent};
 
 /// Hosts with a memory limit below this number of bytes return freed memory early.
 const SMALL_LIMIT: usize = 1 << 30;
-/// Percentage of the kernel's limit from which freed memory is returned.
+/// Freed memory is returned to the kernel once the process uses this percentage of its memory limit.
 const TIGHT_PERCENT: usize = 50;
 /// Interval at which freed memory is returned if the process does not grow.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ pub fn release_if_due(percent: usize) -> bool {
 /// Called when an entity writes a state that takes `bytes` of memory, because it may have freed as much.
 pub(crate) fn note_write(bytes: usize) {
     thread_local! {
-        /// The bytes since the last reading, and the time of that reading.
+        /// The bytes written since this thread last measured the memory, and the time of that measurement.
         static WRITTEN: Cell<usize> = const { Cell::new(0) };
         static READ: Cell<Option<Instant>> = const { Cell::new(None) };
     }

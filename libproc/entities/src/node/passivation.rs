@@ -1,8 +1,8 @@
 //! Keeps the running entities of a host within its memory, by stopping those that were not used recently.
 //!
 //! The order is that of the CLOCK algorithm: a message only sets a flag, and a hand that passes all entities in turn
-//! clears it, or stops the entity if it is clear. Sizes are estimates, so the real memory decides too: once half of it
-//! is used, entities without work stop to make room for others. A start is refused only if the real memory is short.
+//! clears it, or stops the entity if it is clear. The sizes of entities are only estimates, so idle entities also stop
+//! once the process uses half of its memory limit. A start is refused only when the process is close to that limit.
 //!
 //! The size of a stored state is unknown until it is read. So only a few entities load their states at once, and each
 //! of them first waits for room again.
@@ -30,9 +30,9 @@ const STEP: usize = 512;
 /// Percentage of the memory from which entities stop, and up to which others start without waiting for that.
 const STOP_PERCENT: usize = 45;
 const FULL_PERCENT: usize = 50;
-/// Percentage of the real memory from which it is short.
+/// Memory counts as short when the process uses this percentage of its limit.
 const SHORT_PERCENT: usize = 80;
-/// Percentage of the memory that the estimates may reach unless it is short, also if a cache uses the rest.
+/// Percentage of the memory that entities keep even if a cache uses the rest. Does not apply while memory is short.
 const ASSURED_PERCENT: usize = 15;
 /// Maximum number of entities that the hand passes at a time.
 const PASSED_MAX: usize = 256;

@@ -188,7 +188,7 @@ pub enum NotStarted {
 }
 
 impl NotStarted {
-    /// Returns true if another host may be able to start the entity, and should then keep it.
+    /// Returns true if another host may be able to start the entity. The entity is then not moved back.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
             NotStarted::Unreadable(_) | NotStarted::Ended(_) | NotStarted::HostFull => true,
