@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::methods::failure::Failure;
 pub(crate) use rules::{CONNECTION, Capacity, LARGE, STREAM, Use};
-use rules::{Ledger, Reading, USES};
+use rules::{Ledger, REFUSE_PERCENT, Reading, USES};
 
 /// Once the host uses this percentage of its memory, its usage is also compared with the kernel's limit.
 const TIGHT_PERCENT: usize = 50;
@@ -151,6 +151,11 @@ impl Pool {
     /// Returns true if the process uses at least half of the host's memory.
     pub(crate) fn is_tight(&self) -> bool {
         self.state.lock().read().percent >= TIGHT_PERCENT
+    }
+
+    /// Returns true if the process uses so much of the host's memory that large responses can be refused.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.state.lock().read().percent >= REFUSE_PERCENT
     }
 
     /// Returns true if the kernel is about to end the process.

@@ -274,7 +274,10 @@ fn routes() -> Router<Client> {
         });
         StatusCode::SWITCHING_PROTOCOLS
     };
+    // Like a cache of the program, this takes the host above half of its memory.
+    let fill = async || std::mem::forget(std::hint::black_box(vec![1_u8; MEMORY / 2]));
     Router::new()
+        .route("/fill", post(fill))
         .route("/files/{key}", get(download).post(upload))
         .route("/save", post(save))
         .route("/replace", post(replace))
@@ -442,6 +445,30 @@ async fn chunked_uploads_to_a_route_stay_within_the_memory() {
     };
     assert!(join_all((0..200).map(upload)).await.contains(&true));
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[tokio::test]
+async fn slow_chunked_uploads_leave_room_for_others() {
+    let (host, mut slow) = (Host::start(), Vec::new());
+    host.send("POST /fill HTTP/1.1", "").await;
+    let head = "POST /files/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let begun = format!("{head}{:x}\r\n{}\r\n", TEXT / 10, "x".repeat(TEXT / 10));
+    for _ in 0..20 {
+        let mut stream = TcpStream::connect(host.address).await.unwrap();
+        stream.write_all(begun.as_bytes()).await.unwrap();
+        slow.push(stream);
+    }
+    assert_contains!(
+        host.response("POST /files/b HTTP/1.1", &text(TEXT), Duration::ZERO).await,
+        "~"
+    );
+    // The host did not have to disconnect any of them for that upload.
+    for mut stream in slow {
+        let mut line = [0; 12];
+        stream.write_all(b"0\r\n\r\n").await.unwrap();
+        stream.read_exact(&mut line).await.unwrap();
+        assert_eq!(&line, b"HTTP/1.1 200");
+    }
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ const LONG_LIVED_MIN: usize = 1024;
 const CONNECTIONS_MIN: usize = 1200;
 /// Percentages of the host's memory from which requests wait, and from which responses are refused.
 const WAIT_PERCENT: usize = 60;
-const REFUSE_PERCENT: usize = 70;
+pub(super) const REFUSE_PERCENT: usize = 70;
 /// Like [`REFUSE_PERCENT`], for a response that replaces an ended one. The allocator keeps freed memory for reuse.
 const REPLACE_PERCENT: usize = 75;
 /// Number of connections for requests, and of long-lived responses, that are accepted while memory is critical.

@@ -22,6 +22,8 @@ pub(super) const BODY_MAX: usize = 1 << 20;
 const COLLECTED_MAX: u64 = 2 << 20;
 /// Maximum time for receiving a body.
 pub(super) const BODY: Duration = Duration::from_secs(30);
+/// Time within which a fast upload delivers [`LARGE`] bytes.
+const FAST: Duration = Duration::from_millis(500);
 /// Maximum time for which a refusal waits for the body, so that the connection can stay open.
 const DISCARDING: Duration = Duration::from_secs(1);
 /// Pause after which a refused client is no longer expected to send.
@@ -40,30 +42,35 @@ pub(super) async fn admit(body: &Incoming, pool: &Arc<Pool>) -> Result<Option<Re
     }
 }
 
-/// Runs a route whose body has an unknown length. If the route reads much of it while memory is tight, the input pauses
-/// until there is memory for all that the route may collect.
+/// Runs a route whose body has an unknown length. While memory is tight, a fast upload pauses until there is memory for
+/// all that the route may collect. A slow one would keep that memory from others for long, so it continues without a
+/// reservation until the host is nearly full.
 pub(super) async fn pace<T>(
     route: impl Future<Output = T>,
     socket: &Socket,
     pool: &Arc<Pool>,
 ) -> T {
     let before = socket.received();
-    // The conditions need no waker, because each piece of the body wakes the route.
-    let received = |is_due: fn(usize, &Pool) -> bool| {
-        poll_fn(move |_| {
-            let bytes = socket.received().wrapping_sub(before);
-            if is_due(bytes, pool) { Poll::Ready(bytes) } else { Poll::Pending }
-        })
-    };
-    let paced = async {
-        let bytes = received(|bytes, pool| bytes >= LARGE && pool.is_tight()).await;
-        if let Some(rest) = (COLLECTED_MAX as usize).checked_sub(bytes) {
-            let _reserved = socket.pause_input(pool.reserve(Use::Request, || rest)).await;
-            // The route streams a longer or slower body.
-            let _ = timeout(BODY, received(|bytes, _| bytes > COLLECTED_MAX as usize)).await;
-        }
-        pending().await
-    };
+    let received = || socket.received().wrapping_sub(before);
+    let paced =
+        async {
+            let (mut seen, mut reserved) = (0, None);
+            while let Some(rest) = (COLLECTED_MAX as usize).checked_sub(seen) {
+                // The condition needs no waker, because each piece of the body wakes the route.
+                let progress = poll_fn(|_| {
+                    if received() >= seen + LARGE { Poll::Ready(()) } else { Poll::Pending }
+                });
+                let patience = if pool.is_nearly_full() { BODY } else { FAST };
+                if timeout(patience, progress).await.is_err() {
+                    reserved = None;
+                } else if reserved.is_none() && pool.is_tight() {
+                    reserved = Some(socket.pause_input(pool.reserve(Use::Request, || rest)).await);
+                }
+                seen = received();
+            }
+            drop(reserved); // the route streams a longer body
+            pending().await
+        };
     tokio::select! {
         biased;
         done = route => done,
