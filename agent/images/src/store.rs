@@ -451,6 +451,11 @@ impl Store {
         self.read(&self.container(container_id).join("image.json"))
     }
 
+    /// Returns whether a container has files, also if its image is incomplete.
+    pub fn has_container(&self, container_id: &str) -> bool {
+        self.container(container_id).exists()
+    }
+
     /// Returns the ids of all containers with an image.
     pub fn containers(&self) -> Vec<String> {
         let directories = children(&self.directory.join("containers")).into_iter();

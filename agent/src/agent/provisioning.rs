@@ -282,8 +282,9 @@ impl Agent {
             ExecutorKind::Default => self.images_of_members(container_id),
             ExecutorKind::Command | ExecutorKind::Custom => Vec::new(),
         };
-        let had = self.images.image_of(container_id.as_str());
-        left.extend(had.map(|_| container_id.to_string()));
+        if self.images.has_container(container_id.as_str()) {
+            left.push(container_id.to_string());
+        }
         if !left.is_empty() {
             self.forget_images(left, ctx);
         }

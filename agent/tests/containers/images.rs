@@ -34,7 +34,7 @@ pub(crate) fn save(archives: &Path) -> bool {
 }
 
 /// Runs `test` with an agent that has the image `tools:1`, if this machine can build it.
-fn with_image(test: impl AsyncFnOnce(&mut Cluster)) {
+pub(crate) fn with_image(test: impl AsyncFnOnce(&mut Cluster)) {
     with_agent(ISOLATION, async |cluster: &mut Cluster| {
         if save(&cluster.archives()) {
             test(cluster).await;

@@ -9,7 +9,7 @@ use api::agent::GetAgent;
 use containers::{Cgroup, Controller, Hierarchies};
 use types::{CommandInfo, Resources, TaskInfo, TaskState, Uri};
 
-use crate::images::{save, within};
+use crate::images::{save, with_image, within};
 use crate::machine::ControlGroups;
 use crate::rig::{Cluster, ISOLATION, shell, with_agent};
 
@@ -98,5 +98,18 @@ pub(crate) fn containers_killed_at_any_stage_leave_no_processes_groups_or_images
                 assert_eq!((report.used, report.tasks), (Resources::new(), vec![]));
             }
         }
+    });
+}
+
+/// A pull that is killed or fails can leave the container's directory without the description of its image.
+pub(crate) fn files_of_an_incomplete_image_are_removed_with_their_container() {
+    with_image(async |cluster: &mut Cluster| {
+        cluster.run(within("tools:1", shell("task", "sleep 1000")));
+        cluster.reach(Moment::Running, "task").await;
+        let images = cluster.work_dir.join("images/containers");
+        fs::remove_file(directories(&images)[0].join("image.json")).unwrap();
+        cluster.kill_within("task", Duration::ZERO);
+        assert_eq!(cluster.ends(1).await["task"].state, TaskState::Killed);
+        wait_until(|| directories(&images).is_empty()).await;
     });
 }

@@ -105,6 +105,7 @@ fn main() {
         gpus::image_task_has_the_files_and_hooks_of_its_gpu,
         gpus::tasks_of_a_group_have_their_own_gpus,
         killed::containers_killed_at_any_stage_leave_no_processes_groups_or_images,
+        killed::files_of_an_incomplete_image_are_removed_with_their_container,
         surviving::container_outlives_its_agent_and_is_cleaned_up,
         surviving::unknown_containers_are_removed,
         surviving::plain_command_keeps_its_sandbox_when_hidden_files_are_replaced,
