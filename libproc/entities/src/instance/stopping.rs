@@ -52,6 +52,7 @@ impl<A: Entity> Shell<A> {
             None => {
                 inner.activity.pending() > 0
                     || inner.inbox.is_reading()
+                    || inner.has_due_timer() // the host would start it again at once
                     || !inner.journal.is_settled()
                     || self.owes_answer()
             }

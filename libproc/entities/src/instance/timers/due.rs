@@ -116,8 +116,7 @@ impl<A: Entity> Inner<A> {
         ctx: &mut Context<Shell<A>>,
     ) -> Option<&mut VecDeque<Stashed<A>>> {
         A::METHODS?;
-        if matches!(self.schedule.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.site.now_ms())
-        {
+        if self.has_due_timer() {
             self.ring_now(ctx);
         }
         self.schedule.alarm.batch().map(|batch| &mut batch.calls)
@@ -141,6 +140,11 @@ impl<A: Entity> Inner<A> {
     /// Returns true if the next timer is so close that the host would already start the entity for it.
     pub(crate) fn has_imminent_timer(&self) -> bool {
         matches!(self.schedule.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.site.now_ms() + LEAD_MS)
+    }
+
+    /// Returns true if the time of the next timer has come, but its alarm has not rung yet.
+    pub(crate) fn has_due_timer(&self) -> bool {
+        matches!(self.schedule.alarm, Alarm::Set { due_ms, .. } if due_ms <= self.site.now_ms())
     }
 
     fn is_own_timer(&self, timer: &DueTimer) -> bool {
