@@ -102,7 +102,9 @@ impl Tasks {
         self.waiting.remove(&status.task_id);
         if status.state.is_terminal() {
             self.known.remove(&status.task_id);
-            if status.update_id.is_none() && status.reason == Some(Reason::Reconciliation) {
+            // An answer with another source is a copy of the update, and has the result.
+            let is_answer = status.update_id.is_none() && status.source == Source::Master;
+            if is_answer && status.reason == Some(Reason::Reconciliation) {
                 self.without_result.insert(status.task_id.clone());
             }
             // A lost task can return. An error can refer to the launch of a second task with the id of a running one.
@@ -280,7 +282,10 @@ mod tests {
 
     #[test]
     fn result_is_delivered_after_an_answer_without_it() {
-        let answer = |state| status("t", state).because(Reason::Reconciliation, "latest state");
+        let answer = |state| {
+            TaskStatus::new(id("t"), state, Source::Master, 0)
+                .because(Reason::Reconciliation, "latest state")
+        };
         let with = |state, data: &[u8]| TaskStatus {
             data: data.to_vec(),
             ..status("t", state).acknowledged_as(UpdateId::random())
@@ -296,6 +301,20 @@ mod tests {
             assert!(!tasks.updated(&with(TaskState::Running, b"")));
             assert_eq!(tasks.updated(&with(state, data)), delivered, "{state}");
             assert!(!tasks.updated(&with(state, b"42")), "only once");
+        }
+    }
+
+    #[test]
+    fn update_is_not_delivered_after_its_copy() {
+        for (state, reason) in [
+            (TaskState::Dropped, Reason::Reconciliation),
+            (TaskState::Dropped, Reason::AgentRestarted),
+            (TaskState::Failed, Reason::ExecutorTerminated),
+        ] {
+            let mut tasks = launched("t");
+            let copy = status("t", state).because(reason, "said by the agent");
+            assert!(tasks.updated(&copy));
+            assert!(!tasks.updated(&copy.acknowledged_as(UpdateId::random())), "{reason:?}");
         }
     }
 
