@@ -216,6 +216,8 @@ fn all_jobs_end_despite_random_faults() {
             cluster.heal().await;
             all_over_except(8, &cluster, &jobs).await;
             check(&cluster, &jobs, ids).await;
+            // If the runs ended before the last fault, the queue may not have subscribed again yet.
+            cluster.settle().await;
             check_waiting(&cluster, &jobs, &[3, 5]).await;
         });
     }
