@@ -195,6 +195,9 @@ fn run(seed: u64) -> Outcome {
     };
     shape.resources = shape.resources.disk_mib(1_000);
     shape.master.agent_reregister_timeout = 2 * MINUTE;
+    // In the end, the frameworks keep their offers. A booking that waits for those keeps the rest of its agent from
+    // being offered, so it must lapse before the master takes the offers back.
+    shape.master.gang_hold = MINUTE / 2;
     simulate(seed, shape, reserve_and_release)
 }
 
