@@ -10,10 +10,14 @@ use api::services::SERVICE;
 use imbl::OrdMap;
 use small_code::SortedMap;
 use types::{AgentId, ExecutorId, REQUEST_LABEL, Resource, Resources, Role, Task, TaskId};
-use types::{TaskState, Value};
+use types::{Scalar, TaskState, Value};
 
 use super::by_end::ByEnd;
 use super::{Executor, Record as _, SnapshotMap, TaskEntry};
+
+/// Amount from which a resource is counted by its users. A sum of such amounts can reach [`Scalar::MAX`], and would
+/// then be too small after a subtraction.
+const HUGE: Scalar = Scalar::from_units(1_000_000_000);
 
 /// Tasks and executors of a framework on registered agents.
 #[derive(Debug, Clone)]
@@ -250,9 +254,9 @@ impl Sums {
         let mut used: SortedMap<&Role, Resources> = amounts.collect();
         let mut named: SortedMap<&Role, Vec<&Resource>> = SortedMap::new();
         for ((role, resource), users) in &self.named {
-            // Volumes are listed for each of their users.
-            let is_volume = matches!(resource.value, Value::Scalar(_));
-            let copies = if is_volume { *users as usize } else { 1 };
+            // Volumes and huge amounts are listed for each of their users.
+            let is_scalar = matches!(resource.value, Value::Scalar(_));
+            let copies = if is_scalar { *users as usize } else { 1 };
             let copies = std::iter::repeat_n(resource, copies);
             named.entry(role).or_default().extend(copies);
         }
@@ -276,7 +280,8 @@ fn count_one<K: Ord + Clone>(numbers: &mut OrdMap<K, u32>, key: K, is_added: boo
 
 /// Returns whether a resource is an amount that can be added and subtracted: not ports or volumes, for example.
 fn is_amount(resource: &Resource) -> bool {
-    matches!(resource.value, Value::Scalar(_)) && resource.disk.is_none() && !resource.shared
+    let is_ordinary = matches!(resource.value, Value::Scalar(amount) if amount < HUGE);
+    is_ordinary && resource.disk.is_none() && !resource.shared
 }
 
 impl ServiceMembers {
@@ -338,21 +343,32 @@ mod tests {
 
     use super::*;
 
+    fn entry(id: &str, resources: &str) -> TaskEntry {
+        let (id, agent) = (id.parse().unwrap(), format!("agent of {id}"));
+        let resources = resources.parse().unwrap();
+        let command = CommandInfo::shell("true");
+        let info = TaskInfo::command(id, agent.parse().unwrap(), command, resources);
+        TaskEntry::new(Task::staging(&info, "f".parse().unwrap(), Role::any(), None), 0)
+    }
+
+    fn used(work: &Workload) -> Option<String> {
+        work.sums().used().get(&Role::any()).map(|used| used.to_string())
+    }
+
+    #[test]
+    fn sum_is_right_again_after_exceeding_the_maximum() {
+        let mut work = Workload::new();
+        for (id, amount) in [("a", 1_000_000_000_000_u64), ("b", 600_000_000_000), ("c", 5)] {
+            work.insert_task(entry(id, &format!("things:{amount}")));
+        }
+        assert_eq!(used(&work).as_deref(), Some("things:1000000000000"));
+        work.remove_task(&"a".parse().unwrap());
+        assert_eq!(used(&work).as_deref(), Some("things:600000000005"));
+        work.check();
+    }
+
     #[test]
     fn port_is_used_until_its_last_task_ends() {
-        let role: Role = "web".parse().unwrap();
-        let entry = |id: &str, resources: &str| {
-            let (id, agent) = (id.parse().unwrap(), format!("agent of {id}"));
-            let resources = resources.parse().unwrap();
-            let command = CommandInfo::shell("true");
-            let info = TaskInfo::command(id, agent.parse().unwrap(), command, resources);
-            let task = Task::staging(&info, "f".parse().unwrap(), role.clone(), None);
-            TaskEntry::new(task, 0)
-        };
-        let used = |work: &Workload| {
-            let used = work.sums().used();
-            used.get(&role).map(|used| used.to_string())
-        };
         let mut work = Workload::new();
         work.insert_task(entry("a", "cpus:1; ports:[80-82]"));
         work.insert_task(entry("b", "cpus:1; ports:[82-83]"));
