@@ -43,6 +43,8 @@ impl Served for Timetable {
 }
 
 impl Answers<Add> for Timetable {
+    const LACKS_AGENTS: Option<fn(&Self, &Add) -> bool> = Some(|it, add| it.lacks_agents(&add.job));
+
     fn answer(&mut self, Add { job, existing }: Add, calls: &mut Calls) -> Result<(), String> {
         let added = self.add(job, existing, calls);
         added.map_err(|refused| refused.to_string())
@@ -69,6 +71,9 @@ impl Answers<Upload> for Timetable {
 }
 
 impl Answers<AddUploaded> for Timetable {
+    const LACKS_AGENTS: Option<fn(&Self, &AddUploaded) -> bool> =
+        Some(|it, _| it.uploaded.iter().flat_map(|(_, jobs)| jobs).any(|job| it.lacks_agents(job)));
+
     fn answer(&mut self, message: AddUploaded, calls: &mut Calls) -> Result<(), String> {
         let is_whole =
             |(id, jobs): &(u64, Vec<Spec>)| *id == message.id && jobs.len() as u64 == message.count;

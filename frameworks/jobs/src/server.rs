@@ -55,7 +55,9 @@ impl Handler<Submit> for ApiServer<Queue> {
             handle.check_room(bytes.len()).await?;
             Queue::skip_used_numbers(&handle).await;
             handle.update_role_rules().await;
-            let taken = handle.ask(move |queue, calls| queue.submit(message.jobs, calls)).await?;
+            let jobs =
+                handle.update_agents_for(message.jobs, |it, jobs| it.lacks_agents(jobs)).await?;
+            let taken = handle.ask(move |queue, calls| queue.submit(jobs, calls)).await?;
             taken.map_err(|refused| refused.to_string())
         })
     }
@@ -145,6 +147,9 @@ impl Answers<KillRange> for Queue {
 }
 
 impl Answers<Update> for Queue {
+    const LACKS_AGENTS: Option<fn(&Self, &Update) -> bool> =
+        Some(|_, update| !update.change.amounts.is_empty());
+
     fn answer(&mut self, Update { job, change }: Update, calls: &mut Calls) -> Result<u32, String> {
         let updated = self.update(job, &change, calls);
         updated.map_err(|refused| refused.to_string())

@@ -213,12 +213,13 @@ async fn add(handle: &FrameworkHandle<Timetable>, asked: &Asked, by_clock: bool)
     let body: Value = asked.json()?;
     // Clients of Chronos that change a job send only the fields that their types have.
     let keeps_extension = body[extension::FIELD].is_null();
-    let mut spec = spec_of(body).map_err(Refusal::bad)?;
+    let spec = spec_of(body).map_err(Refusal::bad)?;
     if by_clock != matches!(spec.when, When::Schedule { .. }) {
         return Err(Refusal::bad(
             "jobs with a schedule go to /scheduler/iso8601, with parents to /scheduler/dependency",
         ));
     }
+    let mut spec = handle.update_agents_for(spec, Timetable::lacks_agents).await?;
     let add = move |timetable: &mut Timetable, calls: &mut Calls| {
         renew(&mut spec, calls.now_ms());
         let earlier = timetable.show(&spec.name).filter(|_| keeps_extension);

@@ -122,6 +122,11 @@ impl Timetable {
         Ok(())
     }
 
+    /// Returns true if a job would be refused because of the known agents.
+    pub(crate) fn lacks_agents(&self, spec: &Spec) -> bool {
+        spec.validate().is_ok() && self.queue.check_agents(&spec.work(None)).is_err()
+    }
+
     /// Returns a job as it will be stored.
     fn check(
         &self,

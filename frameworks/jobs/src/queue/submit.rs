@@ -278,6 +278,12 @@ impl Queue {
         }
     }
 
+    /// Returns true if a job would be refused because of the known agents.
+    pub(crate) fn lacks_agents(&self, specs: &[Spec]) -> bool {
+        let refusal = specs.iter().take(BATCH_MAX).find_map(|spec| self.check_job(spec).err());
+        matches!(refusal, Some(Refused::Impossible(_) | Refused::Machines { .. }))
+    }
+
     fn check(&self, specs: &[Spec], calls: &Calls) -> Result<Vec<Vec<Dependency>>, Refused> {
         if specs.is_empty() || specs.len() > BATCH_MAX {
             return Err(Refused::Count);

@@ -99,9 +99,10 @@ async fn list(handle: &FrameworkHandle<Queue>, query: Query) -> Page {
 }
 
 async fn submit(handle: &FrameworkHandle<Queue>, body: &Value) -> Page {
-    let spec = spec_of(body.get("job").unwrap_or(body))?;
+    let specs = vec![spec_of(body.get("job").unwrap_or(body))?];
+    let specs = handle.update_agents_for(specs, |queue, specs| queue.lacks_agents(specs)).await?;
     let submit = move |queue: &mut Queue, calls: &mut Calls| {
-        let job = queue.submit(vec![spec], calls)?[0];
+        let job = queue.submit(specs, calls)?[0];
         Ok::<_, Refused>((job, queue.show(Target { job, index: None })))
     };
     Queue::skip_used_numbers(handle).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::audit::Action;
 use api::authority::Requester;
 use api::explain::{ExplainQuery, Explanation};
-use api::master::{Explain, GetRoleRules, Mastering};
+use api::master::{Explain, GetAgents, GetRoleRules, Mastering};
 use bytes::Bytes;
 use libproc::http::{Body, Respond as _, Response, StatusCode};
 use libproc::{Local, Node, Pid};
@@ -25,8 +25,8 @@ use crate::start::Remote;
 
 /// Maximum time for the master to explain why tasks wait.
 const EXPLAIN: Duration = Duration::from_secs(2);
-/// Maximum time for the master to report the rules of roles. A submission waits that long.
-const ROLE_RULES: Duration = Duration::from_secs(2);
+/// Maximum time for the master to report the rules of roles, or its agents. A submission waits that long.
+const REPORT: Duration = Duration::from_secs(2);
 /// Maximum number of parts of a stream that wait for a slow client.
 const WAITING: usize = 64;
 
@@ -249,9 +249,31 @@ impl<F: Served> FrameworkHandle<F> {
         let Some((master, _)) = self.master().await else {
             return;
         };
-        if let Ok(rules) = self.node.ask_within(&master, GetRoleRules {}, ROLE_RULES).await {
+        if let Ok(rules) = self.node.ask_within(&master, GetRoleRules {}, REPORT).await {
             self.framework.visit(|_, calls| calls.set_role_rules(rules));
         }
+    }
+
+    /// Asks the master for its agents if the framework `lacks_agents` for a request, and passes them to
+    /// [`on_agents`](crate::Framework::on_agents). Call it before you refuse a request, because a suitable agent may
+    /// have just registered. Returns the request.
+    ///
+    /// # Errors
+    /// The framework has ended.
+    pub async fn update_agents_for<T: Send + 'static>(
+        &self,
+        request: T,
+        lacks_agents: fn(&F, &T) -> bool,
+    ) -> Result<T, Gone> {
+        let check = move |it: &mut F, _: &mut Calls| (lacks_agents(it, &request), request);
+        let (lacks, request) = self.framework.ask(check).await.ok_or(Gone::ending::<F>())?;
+        if lacks
+            && let Some((master, _)) = self.master().await
+            && let Ok(agents) = self.node.ask_within(&master, GetAgents {}, REPORT).await
+        {
+            self.framework.ask(|it, calls| it.on_agents(agents, calls)).await;
+        }
+        Ok(request)
     }
 
     /// Returns the master and the id of the framework. `None`: it is not subscribed, or the master has an earlier

@@ -27,6 +27,10 @@ pub struct ApiServer<F: Served> {
 
 /// Answers a message in a turn of the framework.
 pub trait Answers<M: Wire>: Served {
+    /// Returns whether the known agents are too few or too small for a message. They are then
+    /// [updated](FrameworkHandle::update_agents_for) before the answer. `None`: the answer does not depend on agents.
+    const LACKS_AGENTS: Option<fn(&Self, &M) -> bool> = None;
+
     /// Returns the answer. It is sent when everything that was stored before is safe.
     fn answer(&mut self, message: M, calls: &mut Calls) -> M::Result;
 }
@@ -201,11 +205,17 @@ impl<F: Served> Process for ApiServer<F> {
 impl<F: Answers<M>, M: Wire<Result: From<Gone>>> Handler<M> for ApiServer<F> {
     type Result = Later<M::Result>;
 
-    fn handle(&mut self, message: M, ctx: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, mut message: M, ctx: &mut Context<Self>) -> Self::Result {
         let reads = F::RIGHTS.contains(&(M::NAME, Right::Read));
         self.later_as(M::NAME, ctx, move |handle| async move {
             if F::NEEDS_ROLE_RULES.contains(&M::NAME) {
                 Box::pin(handle.update_role_rules()).await;
+            }
+            if let Some(lacks_agents) = F::LACKS_AGENTS {
+                message = match Box::pin(handle.update_agents_for(message, lacks_agents)).await {
+                    Ok(message) => message,
+                    Err(gone) => return gone.into(),
+                };
             }
             if !reads {
                 let mut bytes = Vec::new();

@@ -89,6 +89,24 @@ fn due_job_runs_and_reports_its_result() {
 }
 
 #[test]
+fn agent_that_has_just_registered_makes_a_job_possible() {
+    let timetable = Timetable::start(&["--agents=1", "--agent-resources=cpus:1;mem:8"]);
+    let crontab = timetable.path().join("crontab");
+    std::fs::write(&crontab, "@yearly true\n").unwrap();
+    let import = ["import", "--replace", crontab.to_str().unwrap()];
+    // The scheduler accepts every job until it has learned which agents exist.
+    timetable.until("the agent is too small", |it| it.run(&import).stderr.contains("no agent has"));
+    let _two = timetable.add_agent(2);
+    timetable.succeed(&import);
+    let _three = timetable.add_agent(3);
+    timetable.succeed(&["add", "three", "--schedule=@yearly", "--cpus=3", "true"]);
+    let _four = timetable.add_agent(4);
+    let job = json!({"name": "four", "schedule": "R//PT1H", "command": "true", "cpus": 4});
+    let (status, answer) = timetable.http("POST", "/v1/scheduler/iso8601", &job.to_string());
+    assert_eq!(status, 204, "{answer}");
+}
+
+#[test]
 fn runs_happen_exactly_once_despite_killed_processes() {
     let mut timetable =
         Timetable::start(&["--masters=3", "--agents=2", "--agent-resources=cpus:4;mem:1024"]);

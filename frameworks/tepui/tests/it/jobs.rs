@@ -122,6 +122,22 @@ fn held_script_runs_in_the_directory_of_its_submission() {
 }
 
 #[test]
+fn agent_that_has_just_registered_makes_a_job_possible() {
+    let queue = Queue::start(&["--agents=1", "--agent-resources=cpus:2;mem:512"]);
+    queue.succeed(&["run", "true"]);
+    assert_contains!(queue.run(&["submit", "--cpus=3", "true"]).stderr, "no agent has cpus:3");
+    let _three = queue.add_agent(3);
+    let held = queue.submit(&["--cpus=3", "--hold", "true"]);
+    let _four = queue.add_agent(4);
+    queue.succeed(&["update", &held, "--cpus=4"]);
+    let _five = queue.add_agent(5);
+    queue.submit(&["--nodes=4", "--hold", "true"]);
+    let _six = queue.add_agent(6);
+    let (status, answer) = queue.json("POST", "/job", &json!({"job": {"cmd": "true", "cpu": 6}}));
+    assert_eq!(status, 201, "{answer}");
+}
+
+#[test]
 fn impossible_jobs_are_rejected_and_waiting_jobs_give_a_reason() {
     let queue = Queue::start(&["--agents=1", "--agent-resources=cpus:2;mem:512"]);
     // The queue accepts every job until it has learned which agents exist.

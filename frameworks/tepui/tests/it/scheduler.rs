@@ -6,6 +6,7 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use serde_json::Value as Json;
 
+use crate::daemons;
 use crate::support::{Cluster, Done, Program, exchange, finish, http};
 
 /// A kind of scheduler.
@@ -60,6 +61,16 @@ impl<K: Kind> Scheduler<K> {
         if let Some(program) = self.program.take() {
             program.end_by(Signal::SIGTERM);
         }
+    }
+
+    /// Starts another agent, and waits until it has registered.
+    pub(crate) fn add_agent(&self, cpus: u32) -> Program {
+        let Cluster { place, master, .. } = &self.cluster;
+        let folder = format!("{}/agent-of-{cpus}", self.path().display());
+        let resources = format!("--resources=cpus:{cpus};mem:512");
+        let agent = daemons::agent(place, master, &folder, &[&resources, "--containerizer=posix"]);
+        agent.error_line(|line| line.contains("registered"));
+        agent
     }
 
     pub(crate) fn path(&self) -> &Path {
