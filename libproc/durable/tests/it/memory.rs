@@ -292,10 +292,16 @@ fn routes() -> Router<Client> {
         StatusCode::SWITCHING_PROTOCOLS
     };
     let photo = post(async |photo: Bytes| photo.len().to_string());
+    // Like a decompressor, this needs much memory for the first piece of a body.
+    let unpack = async |body: Body| {
+        let unpacked = std::hint::black_box(vec![1_u8; 256 << 10]);
+        axum::body::to_bytes(body, unpacked.len()).await.unwrap().len().to_string()
+    };
     // Like a cache of the program, this takes the host above half of its memory.
     let fill = async || std::mem::forget(std::hint::black_box(vec![1_u8; MEMORY / 2]));
     Router::new()
         .route("/fill", post(fill))
+        .route("/unpack", post(unpack))
         .route("/files/{key}", get(download).post(upload))
         .route("/save", post(save))
         .route("/replace", post(replace))
@@ -508,18 +514,19 @@ async fn chunked_uploads_to_a_route_stay_within_the_memory() {
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
+/// Begins `count` uploads with `first` bytes each on a half-full host, and then sends their rests at the same time.
 #[cfg(target_env = "gnu")]
-#[tokio::test]
-async fn hundreds_of_chunked_uploads_pause_before_they_fill_the_memory() {
+async fn check_chunked_uploads(count: usize, path: &str, first: usize) {
     let Some((command, _meminfo)) = on_small_machine() else { return };
     let host = Host::start_with(command);
     host.send("POST /fill HTTP/1.1", "").await.read_u8().await.unwrap();
-    let head = "POST /photo HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let rest = format!("{:x}\r\n{}\r\n0\r\n\r\n", TEXT / 5, "x".repeat(TEXT / 5));
+    let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked");
+    let chunk = |bytes: usize| format!("{bytes:x}\r\n{}\r\n", "x".repeat(bytes));
+    let (begun, rest) = (format!("{head}\r\n\r\n{}", chunk(first)), chunk(TEXT / 5) + &chunk(0));
     let mut streams = Vec::new();
-    for _ in 0..900 {
+    for _ in 0..count {
         let mut stream = TcpStream::connect(host.address).await.unwrap();
-        stream.write_all(format!("{head}1\r\nx\r\n").as_bytes()).await.unwrap();
+        stream.write_all(begun.as_bytes()).await.unwrap();
         streams.push(stream);
     }
     let upload = async |mut stream: TcpStream| {
@@ -530,6 +537,18 @@ async fn hundreds_of_chunked_uploads_pause_before_they_fill_the_memory() {
     };
     join_all(streams.into_iter().map(upload)).await;
     assert!(host.peak() < MEMORY / 10 * 9, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[cfg(target_env = "gnu")]
+#[tokio::test]
+async fn hundreds_of_chunked_uploads_pause_before_they_fill_the_memory() {
+    check_chunked_uploads(900, "/photo", 1).await;
+}
+
+#[cfg(target_env = "gnu")]
+#[tokio::test]
+async fn chunked_uploads_pause_before_their_route_starts() {
+    check_chunked_uploads(300, "/unpack", 20_000).await;
 }
 
 #[tokio::test]

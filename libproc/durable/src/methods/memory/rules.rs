@@ -20,7 +20,8 @@ const WAIT_PERCENT: usize = 60;
 const REFUSE_PERCENT: usize = 70;
 /// Like [`REFUSE_PERCENT`], for a response that replaces an ended one. The allocator keeps freed memory for reuse.
 const REPLACE_PERCENT: usize = 75;
-/// Number of connections for requests, and of long-lived responses, that are accepted while memory is critical.
+/// Number of connections that are accepted while memory is critical: for requests, for long-lived responses, and for
+/// [`Use::Health`].
 const CRITICAL_CONNECTIONS: usize = 64;
 /// Maximum distance below [`CRITICAL_PERCENT`], in percentage points, at which a large buffer may no longer grow.
 const HEADROOM_PERCENT: usize = 10;
@@ -151,7 +152,9 @@ impl Ledger {
         let for_requests = open - self.counts[Use::LongLived as usize];
         let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
         match purpose {
-            Use::Health => count < excess,
+            Use::Health => {
+                count < excess && (count < CRITICAL_CONNECTIONS || !read().is_critical())
+            }
             Use::Call | Use::Route
                 if for_requests >= CRITICAL_CONNECTIONS && read().is_critical() =>
             {
@@ -351,15 +354,17 @@ mod tests {
 
     #[test]
     fn few_connections_are_accepted_while_memory_is_critical() {
-        for (percent, expected) in [(89, CONNECTIONS_MIN), (90, CRITICAL_CONNECTIONS)] {
+        for (percent, expected) in [(89, [CONNECTIONS_MIN, 256]), (90, [CRITICAL_CONNECTIONS; 2])] {
             let mut ledger =
-                Ledger::new(Capacity { memory: 128 << 20, sockets: 10_000, excess: 1 });
+                Ledger::new(Capacity { memory: 128 << 20, sockets: 10_000, excess: 256 });
             let read = || Reading { percent, enforced_percent: percent };
-            while ledger.fits(Use::Call, CONNECTION, read) {
-                ledger.add(Use::Call, CONNECTION);
-            }
-            assert_eq!(ledger.connections(), expected);
-            assert!(ledger.fits(Use::Health, CONNECTION, read));
+            let accepted = [Use::Call, Use::Health].map(|purpose| {
+                while ledger.fits(purpose, CONNECTION, read) {
+                    ledger.add(purpose, CONNECTION);
+                }
+                ledger.counts[purpose as usize]
+            });
+            assert_eq!(accepted, expected);
         }
     }
 }

@@ -45,29 +45,37 @@ pub(super) async fn admit(body: &Incoming, pool: &Arc<Pool>) -> Result<Option<Re
 
 /// Runs a route whose body has no reservation, because its `length` is unknown or large. The route may stream the body
 /// or collect it. So the upload pauses only on a nearly full host, until there is memory for the rest of the largest
-/// body that it may have.
+/// body that it may have. Fails if the route cannot start in time.
 pub(super) async fn pace<T>(
     route: impl Future<Output = T>,
     length: Option<u64>,
     socket: &Socket,
     pool: &Arc<Pool>,
-) -> T {
+) -> Result<T> {
     let collectable = (pool.memory() / MEMORY_PER_COLLECTED).max(COLLECTED_MAX as usize);
     let most = match length {
         None => collectable,
         Some(length) if length <= collectable as u64 => length as usize,
-        Some(_) => return route.await,
+        Some(_) => return Ok(route.await),
     };
     let before = socket.received();
     let received = || socket.received().wrapping_sub(before);
+    // A route can need much memory for the piece that has arrived with the head, for example to decompress it.
+    let mut first = None;
+    if socket.pauses_upload(0, most) {
+        let _gated = socket.gate(most);
+        first = Some(reserve(pool, Use::Upload, most).await?);
+    }
     let paced = async {
         while received() < most {
-            let gated = socket.gate(most);
-            if timeout(BODY, gated.stopped()).await.is_err() || received() >= most {
-                continue; // with a new gate, a trickle never counts as a large upload
+            let mut reserved = first.take();
+            if reserved.is_none() {
+                let gated = socket.gate(most);
+                if timeout(BODY, gated.stopped()).await.is_err() || received() >= most {
+                    continue; // with a new gate, a trickle never counts as a large upload
+                }
+                reserved = Some(pool.reserve(Use::Upload, || most - received()).await);
             }
-            let _reserved = pool.reserve(Use::Upload, || most - received()).await;
-            drop(gated);
             while received() < most {
                 let next = received() + LARGE;
                 // The condition needs no waker, because each piece of the body wakes the route.
@@ -77,12 +85,13 @@ pub(super) async fn pace<T>(
                     break;
                 }
             }
+            drop(reserved);
         }
         pending().await // the route streams a longer body
     };
     tokio::select! {
         biased;
-        done = route => done,
+        done = route => Ok(done),
         never = paced => never,
     }
 }
@@ -90,6 +99,7 @@ pub(super) async fn pace<T>(
 /// Reads the body of a call. A large one comes with its reservation.
 pub(super) async fn read(
     body: &mut Incoming,
+    socket: &Socket,
     pool: &Arc<Pool>,
 ) -> Result<(Bytes, Option<Reservation>)> {
     let declared = body.size_hint().exact().map(|it| it.try_into().unwrap_or(usize::MAX));
@@ -100,7 +110,8 @@ pub(super) async fn read(
             let text = "the body is larger than 1 MiB: split the request into several messages";
             return Err(Failure::new(413, text));
         }
-        if length >= LARGE && reserved.is_none() {
+        let is_paused = || declared.is_none() && socket.pauses_upload(length, BODY_MAX);
+        if reserved.is_none() && (length >= LARGE || is_paused()) {
             reserved = Some(reserve(pool, Use::Request, declared.unwrap_or(BODY_MAX)).await?);
             bytes.reserve(length);
             until = Instant::now() + BODY;

@@ -300,7 +300,8 @@ impl Connection {
             Route::Own(routes) => return self.run_route(routes, head, body).await,
             Route::Kinds | Route::Metrics(_) | Route::Fixed(_) | Route::State(..) => Bytes::new(),
             Route::Message { .. } | Route::Page(_) => {
-                let read = bodies::read(body.as_mut().expect("no route has run"), &self.port.pool);
+                let body = body.as_mut().expect("no route has run");
+                let read = bodies::read(body, &self.socket, &self.port.pool);
                 let (body, reserved) = self.receive(read).await??;
                 self.has_unread_input.set(false);
                 // A promise may be open for days, so other requests must not wait for its memory.
@@ -365,8 +366,9 @@ impl Connection {
         let mut response = routes(request);
         if reserved.is_none() && length.is_none_or(|it| it >= LARGE as u64) {
             let (socket, pool) = (self.socket.clone(), self.port.pool.clone());
-            response =
-                Box::pin(async move { bodies::pace(response, length, &socket, &pool).await });
+            response = Box::pin(async move {
+                bodies::pace(response, length, &socket, &pool).await.into_response()
+            });
         }
         let response = AssertUnwindSafe(response).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";

@@ -163,10 +163,10 @@ async fn run_ready_connections() {
 /// Serves connections until the port is closed and all of them have ended.
 async fn accept(listener: TcpListener, port: Rc<Listening>) {
     let mut connections = JoinSet::new();
-    let mut start = |(stream, client)| {
+    let mut start = |(stream, client), otherwise: Option<Use>| {
         while connections.try_join_next().is_some() {}
         let mut uses = [Use::Route, Use::Call, Use::Health].into_iter();
-        if let Some(admitted) = uses.find(|it| port.pool.fits(*it, CONNECTION)) {
+        if let Some(admitted) = uses.find(|it| port.pool.fits(*it, CONNECTION)).or(otherwise) {
             let socket = Socket::new(stream, port.pool.clone(), admitted);
             connections
                 .spawn_local(Connection::new(port.clone(), socket, client, admitted).serve());
@@ -187,7 +187,7 @@ async fn accept(listener: TcpListener, port: Rc<Listening>) {
             accepted = next() => match accepted {
                 Ok(accepted) => {
                     let had_room = port.has_room();
-                    start(accepted);
+                    start(accepted, Some(Use::Health)); // there was room when the wait began
                     // Accepting is faster than answering. In a burst, most connections soon end or become streams.
                     if had_room && !port.has_room() {
                         run_ready_connections().await;
@@ -205,7 +205,7 @@ async fn accept(listener: TcpListener, port: Rc<Listening>) {
     }
     // Closing the port would reset the connections that wait to be accepted.
     while let Some(Ok(accepted)) = listener.accept().now_or_never() {
-        start(accepted);
+        start(accepted, None);
     }
     drop(listener);
     while connections.join_next().await.is_some() {}

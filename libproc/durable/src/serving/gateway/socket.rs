@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -106,17 +107,18 @@ struct Upgrade {
 }
 
 impl Shared {
+    fn pauses_upload(&self, received: usize, most: usize) -> bool {
+        let peek = || socket2::SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]);
+        self.pool.pauses_upload(received, most) && matches!(peek(), Ok(1..))
+    }
+
     /// Returns true if the gate stops the input. It stays open while the client sends nothing.
     fn stops_input(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(Gate { start, most, stopped }) = &mut self.gate else { return false };
-        let stops = stopped.is_some()
-            || self.pool.pauses_upload(self.received.wrapping_sub(*start), *most)
-                && matches!(
-                    self.stream.poll_peek(cx, &mut ReadBuf::new(&mut [0])),
-                    Poll::Ready(Ok(1..))
-                );
-        if stops {
-            *stopped = Some(cx.waker().clone());
+        let Some(Gate { start, most, stopped }) = &self.gate else { return false };
+        let stops =
+            stopped.is_some() || self.pauses_upload(self.received.wrapping_sub(*start), *most);
+        if let Some(gate) = self.gate.as_mut().filter(|_| stops) {
+            gate.stopped = Some(cx.waker().clone());
         }
         stops
     }
@@ -234,6 +236,11 @@ impl Socket {
     /// Returns the number of bytes that were read so far. It wraps around.
     pub(super) fn received(&self) -> usize {
         self.0.lock().received
+    }
+
+    /// Returns true if input waits for which an upload [needs a reservation](Pool::pauses_upload).
+    pub(super) fn pauses_upload(&self, received: usize, most: usize) -> bool {
+        self.0.lock().pauses_upload(received, most)
     }
 
     /// Stops the input once an upload of up to `most` bytes [needs a reservation](Pool::pauses_upload).
