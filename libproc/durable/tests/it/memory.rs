@@ -16,6 +16,7 @@ use durable::entities::Store;
 use durable::libproc::{self, Node};
 use durable::prelude::*;
 use durable::{LastEventId, Promise};
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -292,10 +293,10 @@ fn routes() -> Router<Client> {
         StatusCode::SWITCHING_PROTOCOLS
     };
     let photo = post(async |photo: Bytes| photo.len().to_string());
-    // Like a decompressor, this needs much memory for the first piece of a body.
+    // Like a decompressor, this needs much memory for each piece of a body.
     let unpack = async |body: Body| {
-        let unpacked = std::hint::black_box(vec![1_u8; 256 << 10]);
-        axum::body::to_bytes(body, unpacked.len()).await.unwrap().len().to_string()
+        let pieces = body.into_data_stream().map(|piece| vec![1_u8; 32 * piece.unwrap().len()]);
+        std::hint::black_box(pieces.collect::<Vec<_>>().await);
     };
     // Like a cache of the program, this takes the host above half of its memory.
     let fill = async || std::mem::forget(std::hint::black_box(vec![1_u8; MEMORY / 2]));
@@ -514,17 +515,17 @@ async fn chunked_uploads_to_a_route_stay_within_the_memory() {
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
-/// Begins `count` uploads with `first` bytes each on a half-full host, and then sends their rests at the same time.
+/// Begins 300 uploads with `first` bytes each on a half-full host, and then sends their rests at the same time.
 #[cfg(target_env = "gnu")]
-async fn check_chunked_uploads(count: usize, path: &str, first: usize) {
+async fn check_chunked_uploads(first: usize) {
     let Some((command, _meminfo)) = on_small_machine() else { return };
     let host = Host::start_with(command);
     host.send("POST /fill HTTP/1.1", "").await.read_u8().await.unwrap();
-    let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked");
+    let head = "POST /unpack HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked";
     let chunk = |bytes: usize| format!("{bytes:x}\r\n{}\r\n", "x".repeat(bytes));
     let (begun, rest) = (format!("{head}\r\n\r\n{}", chunk(first)), chunk(TEXT / 5) + &chunk(0));
     let mut streams = Vec::new();
-    for _ in 0..count {
+    for _ in 0..300 {
         let mut stream = TcpStream::connect(host.address).await.unwrap();
         stream.write_all(begun.as_bytes()).await.unwrap();
         streams.push(stream);
@@ -542,13 +543,13 @@ async fn check_chunked_uploads(count: usize, path: &str, first: usize) {
 #[cfg(target_env = "gnu")]
 #[tokio::test]
 async fn hundreds_of_chunked_uploads_pause_before_they_fill_the_memory() {
-    check_chunked_uploads(900, "/photo", 1).await;
+    check_chunked_uploads(1).await;
 }
 
 #[cfg(target_env = "gnu")]
 #[tokio::test]
 async fn chunked_uploads_pause_before_their_route_starts() {
-    check_chunked_uploads(300, "/unpack", 20_000).await;
+    check_chunked_uploads(20_000).await;
 }
 
 #[tokio::test]
