@@ -530,6 +530,7 @@ async fn check_chunked_uploads(first: usize) {
         stream.write_all(begun.as_bytes()).await.unwrap();
         streams.push(stream);
     }
+    host.send("GET /health HTTP/1.1", "").await; // answered after the host has read those beginnings
     let upload = async |mut stream: TcpStream| {
         let mut line = [0; 12];
         stream.write_all(rest.as_bytes()).await.unwrap();
