@@ -201,7 +201,10 @@ async fn file_with_a_log_flushes_once_before_it_confirms() {
     let (_directory, storage) = open();
     storage.add_log().await.unwrap();
     let countdown = count_flushes(&storage);
-    countdown.store(1000, Relaxed);
-    assert!(storage.commit(vec![set("a", None, 1)]).await.unwrap());
-    assert_eq!(countdown.load(Relaxed), 999);
+    // The first commit after the file is opened also erases a torn frame.
+    for (name, flushes) in [("a", 2), ("b", 1), ("c", 1)] {
+        countdown.store(1000, Relaxed);
+        assert!(storage.commit(vec![set(name, None, 1)]).await.unwrap());
+        assert_eq!(1000 - countdown.load(Relaxed), flushes);
+    }
 }

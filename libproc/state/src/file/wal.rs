@@ -41,6 +41,8 @@ pub(super) struct Wal {
     base: u64,
     /// Offset of the next frame.
     offset: usize,
+    /// True until the first append: the disk may have a part of a discarded frame at `offset`.
+    may_be_torn: bool,
 }
 
 /// Encodes each change as its name and its record, both after their lengths. A removal has an empty record. Returns
@@ -83,7 +85,8 @@ fn damaged(part: &str) -> redb::Error {
 impl Wal {
     /// Begins a log in a file that has zeros up to [`END`]. Does not flush it.
     pub(super) fn create(file: Arc<dyn DiskFile>) -> io::Result<()> {
-        Wal { file, salt: rand::random(), base: 0, offset: BEGIN }.write_watermark()
+        let salt = rand::random();
+        Wal { file, salt, base: 0, offset: BEGIN, may_be_torn: false }.write_watermark()
     }
 
     /// Reads the changes that follow the checkpoint with this base.
@@ -95,7 +98,8 @@ impl Wal {
         else {
             return Err(damaged("the header"));
         };
-        let (mut wal, mut recent) = (Wal { file, salt, base, offset: BEGIN }, Recent::new());
+        let mut wal = Wal { file, salt, base, offset: BEGIN, may_be_torn: true };
+        let mut recent = Recent::new();
         while let Some(header) = frame::read_header(&bytes[wal.offset..], wal.position(), salt) {
             let body = bytes[wal.offset + frame::HEADER..].get(..header.length as usize);
             let Some(body) = body.filter(|body| frame::is_whole(&header, body)) else {
@@ -142,6 +146,11 @@ impl Wal {
     /// Stores a group durably. After an error, the log must be opened again.
     pub(super) fn append(&mut self, body: &[u8]) -> io::Result<()> {
         assert!(self.has_room_for(body), "the frame would overwrite the database");
+        // If this write is torn too, its sectors could complete the discarded frame. So that frame's header is erased.
+        if std::mem::take(&mut self.may_be_torn) {
+            self.file.write_at(self.offset as u64, &[0; frame::HEADER])?;
+            self.file.sync()?;
+        }
         let (mut bytes, position) = (Vec::with_capacity(frame::size(body.len())), self.position());
         frame::write(&mut bytes, Kind::Of(Key::Slot(0)), body, position, position, self.salt);
         self.file.write_at(self.offset as u64, &bytes)?;

@@ -10,6 +10,8 @@ use super::*;
 use crate::Entry;
 
 const SECTOR: usize = 512;
+/// Number of histories. About one in 250 has two torn writes whose sectors together form a valid frame.
+const SEEDS: u64 = 1000;
 
 /// Each fault has the effect of a mistake that the log could make.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -18,6 +20,8 @@ enum Fault {
     LostWatermark,
     /// A frame whose flush has failed is not written again.
     NoRewrite,
+    /// The header of a discarded frame stays on the disk.
+    NoErasure,
 }
 
 /// A file with the kernel's cache.
@@ -27,8 +31,8 @@ struct Sectors {
     cached: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
-    /// True if the next flush writes only some sectors, and fails.
-    fails: bool,
+    /// Probability that a flush writes only some sectors, and fails.
+    fails: f64,
     fault: Option<Fault>,
     chance: StdRng,
 }
@@ -64,6 +68,7 @@ impl DiskFile for Disk {
         match disk.fault {
             Some(Fault::LostWatermark) if range.start == WATERMARK => {}
             Some(Fault::NoRewrite) if disk.cached[range.clone()] == *bytes => {}
+            Some(Fault::NoErasure) if bytes == [0; frame::HEADER] => {}
             _ => {
                 disk.dirty.extend(range.start / SECTOR..range.end.div_ceil(SECTOR));
                 disk.cached[range].copy_from_slice(bytes);
@@ -74,7 +79,8 @@ impl DiskFile for Disk {
 
     fn sync(&self) -> io::Result<()> {
         let mut disk = self.0.lock();
-        if std::mem::take(&mut disk.fails) {
+        let fails = disk.fails;
+        if disk.chance.random_bool(fails) {
             disk.write_back(0.5);
             return Err(io::ErrorKind::Other.into());
         }
@@ -103,7 +109,7 @@ fn simulate(seed: u64, fault: Option<Fault>) -> Result<(), &'static str> {
         cached: vec![0; END],
         durable: vec![0; END],
         dirty: BTreeSet::new(),
-        fails: false,
+        fails: 0.0,
         fault: None,
         chance: StdRng::seed_from_u64(!seed),
     })));
@@ -124,8 +130,10 @@ fn simulate(seed: u64, fault: Option<Fault>) -> Result<(), &'static str> {
             let (changes, begin) = ([(); 2].map(|()| random_change(&mut chance)), wal.offset);
             let body = encode(changes.iter().map(|(change, _)| change)).unwrap();
             attempted.extend(changes.map(|(change, record)| (change.name().to_owned(), record)));
-            disk.0.lock().fails = chance.random_bool(0.3);
-            if wal.append(&body).is_err() {
+            disk.0.lock().fails = 0.3;
+            let appended = wal.append(&body);
+            disk.0.lock().fails = 0.0;
+            if appended.is_err() {
                 break;
             }
             confirmed.clone_from(&attempted);
@@ -143,7 +151,9 @@ fn simulate(seed: u64, fault: Option<Fault>) -> Result<(), &'static str> {
 
 #[test]
 fn confirmed_commits_survive_and_their_damage_is_reported() {
-    libproc::sim::check(libproc::sim::seeds(40), |seed| assert_eq!(simulate(seed, None), Ok(())));
+    libproc::sim::check(libproc::sim::seeds(SEEDS), |seed| {
+        assert_eq!(simulate(seed, None), Ok(()))
+    });
 }
 
 #[test]
@@ -151,8 +161,9 @@ fn planted_faults_are_found() {
     for (fault, property) in [
         (Fault::SkippedFlush, "confirmed commits survive"),
         (Fault::NoRewrite, "confirmed commits survive"),
+        (Fault::NoErasure, "confirmed commits survive"),
         (Fault::LostWatermark, "damage is reported"),
     ] {
-        assert!((0..10).any(|seed| simulate(seed, Some(fault)) == Err(property)), "{fault:?}");
+        assert!((0..SEEDS).any(|seed| simulate(seed, Some(fault)) == Err(property)), "{fault:?}");
     }
 }
