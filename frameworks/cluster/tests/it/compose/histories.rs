@@ -143,6 +143,9 @@ impl Model {
                     let instances = 1..=file.services[service].replicas;
                     for (path, name) in instances.flat_map(|it| file.mounts(service, it)) {
                         let id = after.iter().find(|it| it.name() == name).unwrap().id.clone();
+                        // A name identifies one volume, also at the paths that only earlier versions mount.
+                        let named = now.iter_mut().filter(|((_, other), _)| *other == name);
+                        named.for_each(|(_, earlier)| earlier.clone_from(&id));
                         now.insert((path.to_owned(), name), id);
                     }
                 }

@@ -293,6 +293,29 @@ fn renamed_volume_is_neither_replaced_by_a_rollback_nor_deleted_by_its_former_pr
 }
 
 #[test]
+fn rollback_mounts_the_new_volume_of_a_name_at_all_paths() {
+    simulate(1, shape(), async |cluster| {
+        start_agents(&cluster).await;
+        let (team, mut file) = (Team::new(&cluster, "shop", &[]), first_file("shop", 1));
+        file.services.get_mut("db").unwrap().mounts.insert("b", Some("data"));
+        team.client.up(&file, Up::default(), false).await.unwrap();
+        let old = team.settled().await.unwrap()["shop/db.1"]["a"].clone();
+        team.client.rename("shop_data", "saved").await;
+        file.services.get_mut("db").unwrap().mounts.remove("b");
+        team.client.up(&file, Up { new_volumes: true, ..Up::default() }, false).await.unwrap();
+        let new = team.settled().await.unwrap()["shop/db.1"]["a"].clone();
+        assert_ne!(new, old);
+
+        let back = RollBack { app: "/shop/db".parse().unwrap(), version: None, force: true };
+        team.client.ask(back).await.unwrap();
+        let mounts = &team.settled().await.unwrap()["shop/db.1"];
+        assert_eq!([&mounts["a"], &mounts["b"]], [&new, &new]);
+        let volumes = team.client.volumes().await;
+        assert!(volumes.iter().any(|it| it.name() == "saved" && it.id == old.1));
+    });
+}
+
+#[test]
 fn update_does_not_wait_for_an_abandoned_instance() {
     simulate(1, shape(), async |cluster| {
         start_agents(&cluster).await;
