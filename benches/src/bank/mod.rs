@@ -88,7 +88,7 @@ pub struct Args {
     /// Build nothing, and use the less optimized copies of both servers in this program
     #[arg(long)]
     built_in: bool,
-    /// Compare with Restate: the directory benches/peers/restate, after `npm install` in it with Node 22 or later.
+    /// Compare with Restate: the directory benches/peers/restate, after `npm install` in it with Node 26 or later.
     /// Everything then runs in a network namespace without a route, which requires `unshare` and `ip`, and for
     /// PostgreSQL root
     #[arg(long, value_name = "DIRECTORY")]

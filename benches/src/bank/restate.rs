@@ -30,12 +30,12 @@ pub(super) fn executable(directory: &Path) -> Result<PathBuf> {
         "{} is missing: run `npm install` in benches/peers/restate, and name that directory",
         server.display()
     );
-    // With an earlier version, the service starts, and Restate repeats its failing requests for ever.
-    let check = "process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)";
+    // With a version that is too old, the service starts, and Restate repeats its failing requests for ever.
+    let check = "process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)";
     let node = Command::new("node").args(["-e", check]).status();
     ensure!(
         node.is_ok_and(|it| it.success()),
-        "the SDK of Restate needs Node 22 or later: add it to the PATH"
+        "the service for Restate needs Node 26 or later: add it to the PATH"
     );
     Ok(server)
 }

@@ -10,7 +10,7 @@ use crate::daemons::{master, stop};
 use crate::support::{Done, Program, TestDir, eventually, finish};
 
 /// The provider and the version that is tried, from npm.
-const PROVIDER: &str = "oidc-provider@9.13.3";
+const PROVIDER: &str = "oidc-provider@9.17.0";
 
 #[test]
 fn users_of_a_provider_have_the_grants_of_their_groups() {
