@@ -27,7 +27,7 @@ pub fn unzip(from: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), ArchiveE
         let name = match std::str::from_utf8(entry.name_raw()) {
             // Most programs write UTF-8 without saying so.
             Ok(_) => PathBuf::from(OsStr::from_bytes(entry.name_raw())),
-            Err(_) => PathBuf::from(entry.name()),
+            Err(_) => PathBuf::from(entry.name().map_err(damaged)?.into_owned()),
         };
         let Some(path) = tree.place(&name)? else {
             continue;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustls_native_certs::{load_certs_from_paths, load_native_certs};
 use ureq::Agent;
 use ureq::config::RedirectAuthHeaders;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsConfigBuilder};
 
 /// Connection timeout.
 const CONNECT: Duration = Duration::from_secs(30);
@@ -29,12 +29,12 @@ pub struct NoAuthorities {
 /// # Errors
 /// The file contains no certificates.
 pub fn client(ca_file: Option<&Path>) -> Result<Agent, NoAuthorities> {
-    Ok(with(TlsConfig::builder().root_certs(authorities(ca_file)?).build()))
+    Ok(with(TlsConfig::builder().root_certs(authorities(ca_file)?)))
 }
 
 /// Creates a client that accepts any certificate, for registries on this machine.
 pub(crate) fn local_client() -> Agent {
-    with(TlsConfig::builder().disable_verification(true).build())
+    with(TlsConfig::builder().disable_verification(true))
 }
 
 /// Returns whether a server on this machine uses TLS.
@@ -43,14 +43,16 @@ pub(crate) fn is_secure(client: &Agent, url: &str) -> bool {
     request.build().call().is_ok()
 }
 
-fn with(tls: TlsConfig) -> Agent {
+fn with(tls: TlsConfigBuilder) -> Agent {
+    #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
+    let provider = rustls::crypto::ring::default_provider();
     let config = Agent::config_builder()
         .timeout_connect(Some(CONNECT))
         .timeout_recv_response(Some(ANSWER))
         .http_status_as_error(false)
         // Some registries redirect to another path of their own.
         .redirect_auth_headers(RedirectAuthHeaders::SameHost)
-        .tls_config(tls);
+        .tls_config(tls.unversioned_rustls_crypto_provider(provider.into()).build());
     Agent::new_with_config(config.build())
 }
 

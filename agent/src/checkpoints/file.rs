@@ -179,7 +179,7 @@ fn open(path: &Path) -> Result<Database, redb::Error> {
     file.set_permissions(Permissions::from_mode(0o600))?; // earlier versions used other permissions
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
-        .create_with_backend(FileBackend::new(file)?)?;
+        .create_with_backend(FileBackend::new(file))?;
     Ok(database)
 }
 

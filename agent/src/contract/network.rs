@@ -194,7 +194,6 @@ fn may_share(setting: &Setting<'_>) -> Result<(), FieldError> {
 
 #[cfg(test)]
 mod tests {
-    use mesos_api::Message as _;
     use serde_json::{Value, json};
 
     use super::*;

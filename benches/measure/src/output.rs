@@ -16,7 +16,6 @@ pub fn line(text: impl Display) -> io::Result<()> {
 }
 
 /// Converts the result of a program to its exit code, and prints errors.
-#[must_use]
 pub fn exit_code(result: anyhow::Result<ExitCode>) -> ExitCode {
     let error = match result {
         Ok(code) => return code,

@@ -362,8 +362,6 @@ impl Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     /// Splits a line into words as a shell does, up to a comment, a pipe or a redirection.

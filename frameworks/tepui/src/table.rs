@@ -33,7 +33,7 @@ impl Table {
 pub(crate) fn new(headings: &[&str]) -> Table {
     let mut table = comfy_table::Table::new();
     // Terminals wrap long lines. Wrapping here would split words that users copy.
-    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+    table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(headings.iter().copied());
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));

@@ -33,7 +33,6 @@ impl CallWait {
 
     /// Searches for deadlocks while the handler polls this future. It completes if a queued call is part of one. A call
     /// that was sent fails with [`Deadlock`](crate::AskError::Deadlock) instead.
-    #[must_use]
     pub fn search(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let (waits, ask) = (self.waits.clone(), self.ask);
         Box::pin(async move {

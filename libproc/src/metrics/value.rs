@@ -34,7 +34,7 @@ impl Gauge {
     pub fn add(&self, by: f64) {
         let add = |bits| Some((f64::from_bits(bits) + by).to_bits());
         // `add` never returns `None`, so this cannot fail.
-        let _ = self.0.fetch_update(Relaxed, Relaxed, add);
+        let _ = self.0.try_update(Relaxed, Relaxed, add);
     }
 
     /// Returns the value. 0 until it is first set.

@@ -207,6 +207,7 @@ impl Tls {
         authorities: Authorities,
         delegator: Option<&str>,
     ) -> Result<Tls, SecurityError> {
+        #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let roots = Arc::new(roots(&authorities, delegator)?);
         let server = |callers| server(&identity, roots.clone(), &provider, callers).map(Arc::new);

@@ -23,15 +23,18 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(settings: &mut Settings) -> Client {
-        let mut config = Agent::config_builder()
-            .timeout_global(Some(settings.timeout))
-            .http_status_as_error(false);
+        #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
+        let provider = rustls::crypto::ring::default_provider();
+        let mut tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider.into());
         let endpoint = settings.endpoint.as_deref().unwrap_or_default();
         // Reading the authorities of the machine takes some milliseconds.
         if endpoint.starts_with("https:") {
-            let tls = TlsConfig::builder().root_certs(authorities(settings));
-            config = config.tls_config(tls.build());
+            tls = tls.root_certs(authorities(settings));
         }
+        let config = Agent::config_builder()
+            .timeout_global(Some(settings.timeout))
+            .http_status_as_error(false)
+            .tls_config(tls.build());
         Client { agent: Agent::new_with_config(config.build()), failing: AtomicBool::new(false) }
     }
 

@@ -52,6 +52,7 @@ pub async fn connect(
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes());
     roots.add(root.expect("PEM")).expect("an authority");
+    #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -326,7 +326,7 @@ impl Roles {
     /// client.
     pub(crate) fn rivals(&self, one: ClientIndex, other: ClientIndex) -> Option<[&Standing; 2]> {
         if one.node == other.node {
-            return Some([self.standing(one)?, self.standing(other)?]).filter(|_| one != other);
+            return (one != other).then_some([self.standing(one)?, self.standing(other)?]);
         }
         let up = |from| std::iter::successors(Some(from), |it: &NodeIndex| self.nodes[*it].parent);
         let common = up(one.node).find(|node| up(other.node).any(|it| it == *node))?;

@@ -180,10 +180,13 @@ async fn from_within<T: Send + 'static>(
 
 /// Requests a page.
 fn get(url: &str, connector: CheckConnector) -> Result<CheckResult, String> {
+    #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
+    let provider = rustls::crypto::ring::default_provider();
+    let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider.into());
     let config = Agent::config_builder()
         .timeout_global(Some(connector.longest))
         .http_status_as_error(false)
-        .tls_config(TlsConfig::builder().disable_verification(true).build())
+        .tls_config(tls.disable_verification(true).build())
         .build();
     let agent = match connector.is_needed() {
         true => {

@@ -194,8 +194,8 @@ impl World {
         let (events, forgotten) = (report.events.clone(), report.begun.clone());
         let orders = if self.terms.is_some() { self.answer(report).await } else { None };
         let empty = || {
-            Some(Orders { forgotten, ..Orders::default() })
-                .filter(|_| self.planted == Some(Planted::SilenceIsEmpty))
+            (self.planted == Some(Planted::SilenceIsEmpty))
+                .then(|| Orders { forgotten, ..Orders::default() })
         };
         if let Some(orders) = orders.or_else(empty).filter(|_| self.cluster.crashes() == crashes) {
             let terms = self.terms.clone();

@@ -201,7 +201,8 @@ impl ServiceScheduler {
         let runs = || {
             !service.members.is_empty() && self.early_start(service, deployment) == EarlyStart::Now
         };
-        Some((deployment, service.wanted.as_ref()?)).filter(|_| turn == Turn::Waits && !runs())
+        let wanted = service.wanted.as_ref()?;
+        (turn == Turn::Waits && !runs()).then_some((deployment, wanted))
     }
 
     /// Returns whether an app runs like this definition but has outdated instances that no deployment

@@ -195,7 +195,7 @@ impl Command<'_> {
                 match result {
                     Ok(()) => {}
                     Err(failure @ Failure::Path(..)) => {
-                        self.complain(&failure);
+                        let _ = self.complain(&failure); // the exit code follows from `all`
                         all = false;
                     }
                     Err(failure) => return Err(failure),
@@ -229,7 +229,7 @@ mod tests {
         };
         let mut output = Vec::new();
         let done = command.run(&mut output).unwrap_or_else(|failure| {
-            command.complain(&failure);
+            let _ = command.complain(&failure);
             false
         });
         (String::from_utf8(output).unwrap(), done)

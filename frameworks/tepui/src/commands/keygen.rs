@@ -66,7 +66,7 @@ mod tests {
         let (link, file) = (directory.path().join("link"), directory.path().join("key"));
         symlink("key", &link).unwrap();
         let args = |file: &PathBuf| Args { file: file.clone(), http_token: false };
-        run(&args(&link)).unwrap();
+        assert_eq!(run(&args(&link)).unwrap(), ExitCode::SUCCESS);
         let secret = std::fs::read(&file).unwrap();
         assert!(link.is_symlink() && secret.len() == 65);
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use ureq::tls::TlsConfig;
 
 /// The provider's decision. It is final, so both variants are an `Ok` of the step.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -46,8 +47,13 @@ pub struct HttpProvider {
 
 impl HttpProvider {
     pub fn new(url: String, api_key: String) -> HttpProvider {
-        // An attempt of a step has 30 seconds.
-        let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(25)));
+        // With ureq's default features, you need not choose the library for cryptography.
+        #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
+        let provider = rustls::crypto::ring::default_provider();
+        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider.into());
+        let config = ureq::Agent::config_builder()
+            .tls_config(tls.build())
+            .timeout_global(Some(Duration::from_secs(25))); // an attempt of a step has 30 seconds
         HttpProvider { agent: config.build().into(), url, api_key }
     }
 }

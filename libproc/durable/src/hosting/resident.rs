@@ -196,7 +196,7 @@ impl Resident {
 
     /// Refuses requests for other names than these, unless clients need a token.
     pub(crate) fn reached_as(mut self, names: OwnNames) -> Resident {
-        self.served.names = Some(names).filter(|_| !self.served.tokens.is_required());
+        self.served.names = (!self.served.tokens.is_required()).then_some(names);
         self
     }
 

@@ -48,9 +48,8 @@ impl Fingerprint {
 
     /// Returns true if the messages have different types, or different values in a field that both have.
     pub(crate) fn differs_from(&self, other: &Fingerprint) -> bool {
-        let theirs = || other.0.chunks_exact(ENTRY);
-        self.0
-            .chunks_exact(ENTRY)
+        let theirs = || other.0.as_chunks::<ENTRY>().0.iter();
+        (self.0.as_chunks::<ENTRY>().0.iter())
             .any(|own| theirs().any(|it| it[..NAME] == own[..NAME]) && theirs().all(|it| it != own))
     }
 

@@ -48,7 +48,7 @@ impl ReplySizes {
     #[inline]
     pub fn record(&self, bytes: usize) {
         let next = |before: usize| Some(bytes.max(before - before / 8)).filter(|it| *it != before);
-        let _ = self.0.fetch_update(Relaxed, Relaxed, next); // fails if nothing changes
+        let _ = self.0.try_update(Relaxed, Relaxed, next); // fails if nothing changes
     }
 
     /// Fails if the predicted reply exceeds the [`room`] of a call.

@@ -128,7 +128,7 @@ impl Lease {
     pub(crate) fn renewed(&self, sent: Instant, length: Duration) -> bool {
         let until = self.age_at(sent + length);
         let extend = |before| (before != ENDED).then_some(until);
-        self.until.fetch_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
+        self.until.try_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
     }
 
     /// Returns when the lease has ended. A paused process notices that much later. `None`: it is valid.

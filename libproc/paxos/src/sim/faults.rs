@@ -76,8 +76,8 @@ impl World {
             }
             2 => {
                 self.count("replicas that cannot send", 1);
-                for other in 0..size {
-                    self.cut[one][other] = other != one;
+                for (other, is_cut) in self.cut[one][..size].iter_mut().enumerate() {
+                    *is_cut = other != one;
                 }
             }
             3 => {

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::oid::db::{rfc4519::CN, rfc5280::ID_KP_SERVER_AUTH};
 use x509_cert::der::oid::{AssociatedOid as _, ObjectIdentifier};
 use x509_cert::der::{Decode as _, Encode as _, EncodeValue as _};
@@ -12,7 +13,9 @@ use x509_cert::ext::pkix::{
     BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName,
 };
 use x509_cert::spki::AlgorithmIdentifierOwned;
-use x509_cert::{Certificate, Version};
+
+/// The default profile changes the form of some dates when it encodes a certificate, which would break its signature.
+type Certificate = CertificateInner<Raw>;
 
 /// Maximum number of intermediate authorities. Bounds the signatures that a server can make the client verify.
 const CHAIN_MAX: u8 = 6;
@@ -41,9 +44,9 @@ pub(super) fn is_trusted(
         }
         let issuer = authorities.iter().chain(&chain).find(|issuer| {
             // Version 1 cannot mark an authority, so it must be a root that the user has named.
-            let content = &issuer.tbs_certificate;
-            let is_old_root = content.version == Version::V1
-                && content.issuer == content.subject
+            let content = issuer.tbs_certificate();
+            let is_old_root = content.version() == Version::V1
+                && content.issuer() == content.subject()
                 && authorities.contains(issuer);
             (is_old_root || may_issue(issuer, depth))
                 && is_usable(issuer, now)
@@ -57,13 +60,13 @@ pub(super) fn is_trusted(
 
 /// Returns true if the key of a certificate may be used by a TLS server.
 fn may_serve(certificate: &Certificate) -> bool {
-    let content = &certificate.tbs_certificate;
-    let has_type = content.extensions.iter().flatten().all(|extension| {
+    let content = certificate.tbs_certificate();
+    let has_type = content.extensions().into_iter().flatten().all(|extension| {
         extension.extn_id != NETSCAPE_TYPE
             || matches!(extension.extn_value.as_bytes(), [_, _, _, bits] if bits & NETSCAPE_SERVER != 0)
     });
     has_type
-        && content.get::<KeyUsage>().is_ok_and(|usage| {
+        && content.get_extension::<KeyUsage>().is_ok_and(|usage| {
             usage.is_none_or(|(_, usage)| {
                 usage.digital_signature() || usage.key_encipherment() || usage.key_agreement()
             })
@@ -72,25 +75,25 @@ fn may_serve(certificate: &Certificate) -> bool {
 
 /// Returns true if a certificate is valid now and for servers, and has no restriction that this module cannot check.
 fn is_usable(certificate: &Certificate, now: UnixTime) -> bool {
-    let content = &certificate.tbs_certificate;
-    let [from, until] = [content.validity.not_before, content.validity.not_after]
+    let content = certificate.tbs_certificate();
+    let [from, until] = [content.validity().not_before, content.validity().not_after]
         .map(|time| time.to_unix_duration().as_secs());
     let known = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID, SubjectAltName::OID];
-    let is_understood = content.extensions.iter().flatten().all(|extension| {
+    let is_understood = content.extensions().into_iter().flatten().all(|extension| {
         extension.extn_id != NameConstraints::OID
             && (!extension.critical || known.contains(&extension.extn_id))
     });
     let is_for_servers = content
-        .get::<ExtendedKeyUsage>()
+        .get_extension::<ExtendedKeyUsage>()
         .is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.0.contains(&ID_KP_SERVER_AUTH)));
     (from..=until).contains(&now.as_secs()) && is_understood && is_for_servers
 }
 
 /// Returns true if a certificate is an authority that may have `depth` authorities below it.
 fn may_issue(certificate: &Certificate, depth: u8) -> bool {
-    let content = &certificate.tbs_certificate;
+    let content = certificate.tbs_certificate();
     let (Ok(Some((_, constraints))), Ok(usage)) =
-        (content.get::<BasicConstraints>(), content.get::<KeyUsage>())
+        (content.get_extension::<BasicConstraints>(), content.get_extension::<KeyUsage>())
     else {
         return false;
     };
@@ -104,13 +107,13 @@ fn has_issued(
     issued: &Certificate,
     algorithms: &[&dyn SignatureVerificationAlgorithm],
 ) -> bool {
-    let content = &issued.tbs_certificate;
-    let (Ok(message), Some(signature)) = (content.to_der(), issued.signature.as_bytes()) else {
+    let content = issued.tbs_certificate();
+    let (Ok(message), Some(signature)) = (content.to_der(), issued.signature().as_bytes()) else {
         return false;
     };
-    content.issuer == issuer.tbs_certificate.subject
+    content.issuer() == issuer.tbs_certificate().subject()
         && algorithms.iter().any(|algorithm| {
-            is_encoded_as(&content.signature, algorithm.signature_alg_id().as_ref())
+            is_encoded_as(content.signature(), algorithm.signature_alg_id().as_ref())
                 && has_signed(issuer, *algorithm, &message, signature)
         })
 }
@@ -122,7 +125,7 @@ pub(super) fn has_signed(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let key = &signer.tbs_certificate.subject_public_key_info;
+    let key = signer.tbs_certificate().subject_public_key_info();
     is_encoded_as(&key.algorithm, algorithm.public_key_alg_id().as_ref())
         && algorithm
             .verify_signature(key.subject_public_key.raw_bytes(), message, signature)
@@ -136,8 +139,8 @@ fn is_encoded_as(identifier: &AlgorithmIdentifierOwned, expected: &[u8]) -> bool
 
 /// Returns the names to compare with `host`. The subject counts only without an alternative name of the host's kind.
 pub(super) fn names(certificate: &Certificate, host: &str) -> Vec<String> {
-    let content = &certificate.tbs_certificate;
-    let Ok(alternatives) = content.get::<SubjectAltName>() else { return Vec::new() };
+    let content = certificate.tbs_certificate();
+    let Ok(alternatives) = content.get_extension::<SubjectAltName>() else { return Vec::new() };
     let (mut domains, mut ips) = (Vec::new(), Vec::new());
     for name in alternatives.map(|(_, names)| names.0).unwrap_or_default() {
         match name {
@@ -152,8 +155,7 @@ pub(super) fn names(certificate: &Certificate, host: &str) -> Vec<String> {
     }
     let same_kind = if host.parse::<IpAddr>().is_ok() { &mut ips } else { &mut domains };
     if same_kind.is_empty() {
-        let common =
-            content.subject.0.iter().flat_map(|part| part.0.iter()).find(|part| part.oid == CN);
+        let common = content.subject().iter().find(|part| part.oid == CN);
         same_kind
             .extend(common.map(|name| String::from_utf8_lossy(name.value.value()).into_owned()));
     }

@@ -34,6 +34,7 @@ pub(super) fn connector(
     login: &Login,
     host: &str,
 ) -> Result<MakeRustlsConnect, Refusal> {
+    #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
     let provider = Arc::new(crypto::ring::default_provider());
     let mut verifier = Verifier {
         verification: tls.verification,
@@ -252,7 +253,8 @@ impl ServerCertVerifier for Verifier {
             return crypto::verify_tls13_signature(message, leaf, signed, &self.algorithms);
         }
         let leaf = certificates::parse(leaf).ok_or(BadEncoding)?;
-        let key = leaf.tbs_certificate.subject_public_key_info.to_der().map_err(|_| BadEncoding)?;
+        let key =
+            leaf.tbs_certificate().subject_public_key_info().to_der().map_err(|_| BadEncoding)?;
         crypto::verify_tls13_signature_with_raw_key(message, &key.into(), signed, &self.algorithms)
     }
 

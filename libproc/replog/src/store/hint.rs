@@ -94,7 +94,7 @@ impl Hint {
         {
             return None;
         }
-        let held = records.chunks_exact(RECORD).map(|record| {
+        let held = records.as_chunks::<RECORD>().0.iter().map(|record| {
             let (about, length) = (u64_at(record, 0), u32_at(record, 12));
             let key = match length & META {
                 0 => Key::Slot(about),

@@ -64,8 +64,8 @@ impl Superblock {
         let mut page = vec![0; SLOT];
         let Superblock { watermark, first, begin, noted, doubt, .. } = *self;
         let numbers = [watermark, first, begin, noted, doubt];
-        for (number, place) in numbers.iter().zip(page[FAMILY..].chunks_exact_mut(8)) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (number, place) in numbers.iter().zip(page[FAMILY..].as_chunks_mut().0) {
+            *place = number.to_le_bytes();
         }
         self.family.write(&mut page, self.sequence);
         page
@@ -88,7 +88,7 @@ impl Superblock {
     /// When a copy has another format version.
     pub(super) fn read(bytes: &[u8]) -> Result<(Option<Superblock>, usize), StoreError> {
         let mut found = Vec::new();
-        for page in bytes.chunks_exact(SLOT).take(2) {
+        for page in bytes.as_chunks::<SLOT>().0.iter().take(2) {
             if let Some((family, sequence)) = Family::read(page, NAME)? {
                 found.push(Superblock {
                     family,

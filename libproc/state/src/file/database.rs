@@ -6,7 +6,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use redb::{Durability, ReadableDatabase as _, TableDefinition, TableHandle as _};
+use redb::{
+    Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
+};
 
 use super::room;
 use super::wal::{self, Recent, Wal};
@@ -123,8 +125,7 @@ impl Database {
         let table = self.table()?;
         drop(recent);
 
-        let (mut changed, mut stored) =
-            (changed.into_iter().peekable(), table.range::<&str>(range)?);
+        let (mut changed, mut stored) = (changed.into_iter().peekable(), table.range(range)?);
         let (mut next, mut found) = (stored.next().transpose()?, Vec::new());
         while found.len() < most {
             let old = next.as_ref().map(|(name, record)| (name.value(), record.value()));

@@ -7,6 +7,8 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, fchown};
 use std::path::Path;
 use std::sync::Arc;
 
+use redb::{BackendError, StorageBackend};
+
 use super::wal::{self, Wal};
 use super::{opening, room};
 
@@ -42,29 +44,29 @@ impl DatabasePart {
     }
 }
 
-impl redb::StorageBackend for DatabasePart {
-    fn len(&self) -> io::Result<u64> {
+impl StorageBackend for DatabasePart {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.metadata()?.len().saturating_sub(DATABASE))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, DATABASE + offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(out, DATABASE + offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(DATABASE + len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(DATABASE + len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(data, DATABASE + offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(data, DATABASE + offset)?)
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.0.unlock() // a child process may briefly have a copy of the descriptor
+    fn close(&self) -> Result<(), BackendError> {
+        Ok(self.0.unlock()?) // a child process may briefly have a copy of the descriptor
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn open_file(path: &Path, file: File) -> Result<Database, redb::Error
     guarded(|| {
         let mut database = match has_log {
             true => builder.create_with_backend(DatabasePart::lock(file)?)?,
-            false => builder.create_file(file)?,
+            false => builder.create_with_backend(FileBackend::new(file))?,
         };
         // A descriptor of its own gets each error of a flush, also if another descriptor has reported it.
         let (handle, log) = (File::open(path)?, private().open(path)?);
@@ -90,7 +90,7 @@ fn make(path: &Path) -> Result<(), redb::Error> {
     let beside = beside(path, &std::process::id().to_string());
     let file = private().create(true).truncate(true).open(&beside)?;
     let made = guarded(|| {
-        let backend = FileBackend::new(file)?;
+        let backend = FileBackend::new(file);
         find_entries(&redb::Database::builder().create_with_backend(backend)?).map(drop)
     });
     let placed = made.and_then(|()| Ok(place(&beside, path)?));

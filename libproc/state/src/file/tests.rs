@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use redb::StorageBackend;
 use redb::backends::FileBackend;
+use redb::{BackendError, StorageBackend};
 use replog::store::DiskFile;
 use tempfile::TempDir;
 
@@ -22,21 +22,21 @@ struct Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.file.write(offset, data)
     }
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         match self.countdown.fetch_sub(1, Relaxed) {
-            0 => Err(io::ErrorKind::StorageFull.into()),
+            0 => Err(io::Error::from(io::ErrorKind::StorageFull).into()),
             _ => Ok(()),
         }
     }
@@ -44,16 +44,16 @@ impl StorageBackend for Disk {
 
 impl DiskFile for Disk {
     fn length(&self) -> io::Result<u64> {
-        self.len()
+        Ok(self.len()?)
     }
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.read(offset, out)
+        Ok(self.read(offset, out)?)
     }
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.write(offset, data)
+        Ok(self.write(offset, data)?)
     }
     fn sync(&self) -> io::Result<()> {
-        self.sync_data()
+        Ok(self.sync_data()?)
     }
 }
 
@@ -74,7 +74,7 @@ fn count_flushes(storage: &FileStorage) -> Arc<AtomicI64> {
         let file = redb::Database::builder().create_with_backend(disk).unwrap();
         Database::new(file, database::FORMAT_1, open())
     };
-    let whole = disk(Box::new(FileBackend::new(open()).unwrap()));
+    let whole = disk(Box::new(FileBackend::new(open())));
     *database = Some(match layout::has_log(&open()) {
         true => {
             let part = disk(Box::new(layout::DatabasePart::lock(open()).unwrap()));

@@ -50,7 +50,7 @@ pub(super) fn diff(old: &[u8], new: &[u8]) -> Option<Bytes> {
 
 /// Returns the length of the common prefix in bytes.
 fn common_start(a: &[u8], b: &[u8]) -> usize {
-    let chunks = a.chunks_exact(STRIDE).zip(b.chunks_exact(STRIDE));
+    let chunks = a.as_chunks::<STRIDE>().0.iter().zip(b.as_chunks::<STRIDE>().0);
     let equal = STRIDE * chunks.take_while(|(a, b)| a == b).count();
     let rest = a[equal..].iter().zip(&b[equal..]);
     equal + rest.take_while(|(a, b)| a == b).count()
@@ -71,7 +71,7 @@ fn blocks(old: &[u8], new: &[u8], base: usize, edits: &mut Edits) -> Option<()> 
     // Only the first of several equal blocks is kept.
     let mut known: HashMap<u32, usize, BuildHasherDefault<Spread>> = HashMap::default();
     if new.len() >= BLOCK {
-        for (number, block) in old.chunks_exact(BLOCK).enumerate() {
+        for (number, block) in old.as_chunks::<BLOCK>().0.iter().enumerate() {
             known.entry(Rolling::of(block).value()).or_insert(number * BLOCK);
         }
     }

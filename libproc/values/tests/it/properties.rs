@@ -191,7 +191,7 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
         "the same program passes its upgrade check"
     );
     let by_release = |bytes: &[u8]| rmp_serde::from_slice::<T>(bytes).ok();
-    assert_eq!(by_release(&bytes).as_ref(), Some(value).filter(|_| !is_extended(&bytes)));
+    assert_eq!(by_release(&bytes).as_ref(), (!is_extended(&bytes)).then_some(value));
     if by_release(&released(value)).as_ref() == Some(value) {
         assert_eq!(bytes, released(value), "values that were right keep their bytes");
     }

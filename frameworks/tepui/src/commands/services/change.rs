@@ -233,7 +233,8 @@ pub(super) fn scale(args: &ScaleArgs) -> Result<ExitCode> {
             }
         }
         let action = format!("scaling {app} to {instances}");
-        finish(&client, deployed, &action, [app].into(), &args.change).await
+        finish(&client, deployed, &action, [app].into(), &args.change).await?;
+        Ok(ExitCode::SUCCESS)
     })
 }
 
@@ -242,14 +243,9 @@ pub(super) fn restart(args: &RestartArgs) -> Result<ExitCode> {
         let client = Client::new(&args.change.services).await?;
         let (app, force) = (args.app.clone(), args.change.force);
         let deployed = client.ask(Restart { app, force }).await?;
-        finish(
-            &client,
-            deployed,
-            &format!("restarting {}", args.app),
-            BTreeSet::new(),
-            &args.change,
-        )
-        .await
+        let action = format!("restarting {}", args.app);
+        finish(&client, deployed, &action, BTreeSet::new(), &args.change).await?;
+        Ok(ExitCode::SUCCESS)
     })
 }
 
@@ -266,7 +262,8 @@ pub(super) fn roll_back(args: &RollbackArgs) -> Result<ExitCode> {
             (None, Some(app)) => client.ask(RollBack { app, version, force }).await?,
             (None, None) => bail!("specify an app or a --deployment"),
         };
-        finish(&client, deployed, "rolling back", BTreeSet::new(), &args.change).await
+        finish(&client, deployed, "rolling back", BTreeSet::new(), &args.change).await?;
+        Ok(ExitCode::SUCCESS)
     })
 }
 
@@ -314,7 +311,8 @@ pub(in crate::commands) async fn finish_apps(
         Some(app) if affected.len() == 1 => format!("deploying {app}"),
         _ => "deploying".to_owned(),
     };
-    finish(client, deployed, &action, affected, flags).await
+    finish(client, deployed, &action, affected, flags).await?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Undoes a deployment and fails if `app` has the hosts of a program, and the level of its store excludes their build.
@@ -340,7 +338,7 @@ async fn finish(
     action: &str,
     mut affected: BTreeSet<PathId>,
     flags: &ChangeFlags,
-) -> Result<ExitCode> {
+) -> Result<()> {
     let Deployed { id, version } = deployed;
     match flags.json {
         true => {
@@ -354,7 +352,7 @@ async fn finish(
                 "tepui: `tepui services deployments` shows its progress, and --wait waits for its end",
             );
         }
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let (mut progress, mut observer, since) =
         (Progress::default(), Observer::default(), Instant::now());
@@ -399,7 +397,7 @@ async fn finish(
                     if !flags.json {
                         published::print_addresses(client, version).await?;
                     }
-                    return Ok(ExitCode::SUCCESS);
+                    return Ok(());
                 }
                 Outcome::Fails(app, reason)
                     if apps.iter().any(|it| it.app.id == app && it.final_failure().is_some()) =>

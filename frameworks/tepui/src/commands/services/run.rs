@@ -83,12 +83,12 @@ pub(super) fn run(args: Args) -> Result<ExitCode> {
         let has_data = app.keeps_data();
         commands::alone(async {
             let client = Client::new(&args.change.services).await?;
-            let sent = crate::schedulers::upload(&client, content, |roles| {
+            crate::schedulers::upload(&client, content, |roles| {
                 let of_data = roles.iter().find(|role| !role.is_any());
                 let of_others = roles.iter().find(|role| role.is_any());
                 of_data.filter(|_| has_data).or(of_others).or(of_data)
-            });
-            sent.await.map(|()| ExitCode::SUCCESS)
+            })
+            .await
         })?;
     }
     let app = app.to_json().to_string();

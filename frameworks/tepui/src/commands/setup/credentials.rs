@@ -166,8 +166,8 @@ impl Installed {
         }
         let paths: &[&str] =
             if wanted.len() == 1 { &[CLUSTER_KEY] } else { &[NEW_KEY, CLUSTER_KEY] };
-        plan.unused = Some(NEW_KEY)
-            .filter(|_| wanted.len() == 1 && plan.files.secrets.contains(&NEW_KEY.into()));
+        plan.unused =
+            (wanted.len() == 1 && plan.files.secrets.contains(&NEW_KEY.into())).then_some(NEW_KEY);
         plan.files.secrets = paths.iter().map(PathBuf::from).collect();
         // The old secret first, because its only copy may be in the file of the new one.
         let contents = paths.iter().zip(wanted).rev();

@@ -31,6 +31,7 @@ fn transport(url: &str) -> Result<Transport> {
     let uri: Uri = url.parse().map_err(|_| invalid())?;
     let has_extras =
         uri.query().is_some() || uri.authority().is_some_and(|it| it.as_str().contains('@'));
+    #[expect(deprecated, reason = "ring compiles much faster than AWS-LC")]
     let provider = rustls::crypto::ring::default_provider();
     let builder = match uri.scheme_str().filter(|_| !has_extras) {
         Some("http") => HttpsConnectorBuilder::new()
