@@ -229,18 +229,18 @@ def prepend_path(directory: Path) -> None:
 def prebuilt_crates(built: Path, work: Path, names: list[str]) -> str:
     """Returns the options of rustc for the latest builds of these crates, and for the builds of those that they use."""
     def latest(name: str) -> Path:
-        builds = sorted(built.glob(f"deps/lib{name}-*.rlib"), key=os.path.getmtime, reverse=True)
+        builds = sorted(built.glob(f"build/*/*/out/lib{name}-*.rlib"), key=os.path.getmtime, reverse=True)
         # The tutorial needs the feature `test`.
         return next(it for it in builds if name != "durable" or b"Test6settle" in it.read_bytes())
 
-    search = f"-Ldependency={built}/deps"
+    search = [f"-Ldependency={it}" for it in built.glob("build/*/*/out")]
     newest = [f"--extern={name}={latest(name)}" for name in names]
     linked = subprocess.check_output(
-        ["rustc", "--edition=2024", "--print=link-args", "-Clinker=true", *newest, search, "-"],
+        ["rustc", "--edition=2024", "--print=link-args", "-Clinker=true", *newest, *search, "-"],
         input="".join(f"use {name} as _;" for name in names) + "fn main() {}", text=True, cwd=work,
     )
     used = re.findall(r'"([^"]*/lib(durable|libproc|replog|serde|serde_json)-\w+\.rlib)"', linked)
-    return shlex.join([search, *newest, *(f"--extern={name}={path}" for path, name in used if name not in names)])
+    return shlex.join([*search, *newest, *(f"--extern={name}={path}" for path, name in used if name not in names)])
 
 
 @contextmanager

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use test_rig::built::{libraries, rustc};
+
 /// The pages that contain programs.
 const PAGES: [&str; 12] = [
     "README.md",
@@ -100,34 +102,14 @@ fn programs(page: &str, text: &str) -> Vec<Program> {
     programs
 }
 
-/// Returns the directory with the crates of this build, which is that of this test program:
-/// `…/debug/deps/printed-…`.
-fn built() -> PathBuf {
-    let here = std::env::current_exe().expect("this program has a path");
-    here.parent().expect("the test program is in a directory").to_owned()
-}
-
-fn rustc() -> Command {
-    Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
-}
-
 /// Returns the compiled crates that a program with actors links. If there are several builds of a
 /// crate, selects the last one before this test program was linked.
 fn files(scratch: &Path) -> BTreeMap<String, PathBuf> {
     let changed = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
     let own = std::env::current_exe().ok().and_then(|path| changed(&path));
     let newest = |name: &str| {
-        let files =
-            std::fs::read_dir(built()).expect("the directory of built crates exists").flatten();
-        let fits = |path: &PathBuf| {
-            let file = path.file_name().and_then(|file| file.to_str());
-            let rest = file.and_then(|file| file.strip_prefix(&format!("lib{name}-")));
-            rest.is_some_and(|rest| rest.ends_with(".rlib"))
-        };
-        let files = files.map(|file| file.path()).filter(fits);
-        let earlier = files.filter(|path| changed(path) <= own);
-        let last = earlier.max_by_key(|path| changed(path));
-        last.expect("the crate is built")
+        let mut files = libraries(name, "rlib").into_iter();
+        files.find(|path| changed(path) <= own).expect("the crate is built")
     };
     let source = scratch.join("linked.rs");
     let crates = ["actors", "cluster_sim", "executor"];
@@ -138,8 +120,6 @@ fn files(scratch: &Path) -> BTreeMap<String, PathBuf> {
         .args(["--edition=2024", "--print=link-args", "-o"])
         .arg(scratch.join("linked"))
         .args(externs)
-        .arg("-L")
-        .arg(format!("dependency={}", built().display()))
         .arg(source)
         .output()
         .expect("the compiler starts");
@@ -162,8 +142,7 @@ fn compile(program: &Program, files: &BTreeMap<String, PathBuf>, scratch: &Path)
     let emit = if program.is_test { "--emit=link" } else { "--emit=metadata" };
     let mut compiled = rustc();
     compiled.args(["--edition=2024", emit, "--test", "--out-dir"]);
-    compiled.arg(scratch).arg("-L");
-    compiled.arg(format!("dependency={}", built().display()));
+    compiled.arg(scratch);
     for name in &program.crates {
         let file = files.get(name);
         let file = file.unwrap_or_else(|| panic!("{name} is not a dependency of this test"));
@@ -219,7 +198,6 @@ fn check_mistakes_with_spawn(actors: &Path, scratch: &Path) {
         std::fs::write(scratch.join("mistake.rs"), source).expect("a program");
         let compiled = rustc()
             .args(["--edition=2024", "--emit=metadata", "--error-format=short", "-Awarnings"])
-            .arg(format!("-Ldependency={}", built().display()))
             .arg(format!("--extern=actors={}", actors.display()))
             .arg("mistake.rs")
             .current_dir(scratch)

@@ -14,7 +14,7 @@ use std::sync::OnceLock;
 use std::sync::mpsc::channel;
 
 use cluster_sim::Shape;
-use test_rig::{CLIENTS, Killed, not_installed, ports};
+use test_rig::{CLIENTS, Killed, built, not_installed, ports};
 
 /// The compiled programs, and what is needed to run them.
 struct Java {
@@ -58,10 +58,7 @@ fn compiled(fetch: bool) -> Result<Java, String> {
     let mut javac = Command::new("javac");
     javac.arg("-nowarn").arg("-cp").arg(&jar);
     succeed(javac.arg("-d").arg(&classes).args(sources))?;
-    // Cargo builds the library into the directory of the tests.
-    let tests = std::env::current_exe().map_err(|error| error.to_string())?;
-    let library = tests.with_file_name("libmesos.so");
-    assert!(library.is_file(), "{} is missing", library.display());
+    let library = built::libraries("mesos", "so").into_iter().next().expect("libmesos.so is built");
     let class_path = format!("{}:{}", jar.display(), classes.display());
     Ok(Java { class_path, library })
 }

@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
+
+use test_rig::built::{libraries, rustc};
 
 /// Code with a mistake, and the first error that it causes.
 type Mistake = (&'static str, &'static str);
@@ -142,33 +143,16 @@ const IN_TYPES: &[Mistake] = &[
     ),
 ];
 
-/// Returns the compiled crates of this name, the latest first.
-fn compiled(folder: &Path, name: &str) -> Vec<PathBuf> {
-    let files = fs::read_dir(folder).expect("the folder of this program can be read");
-    let is_crate = |path: &PathBuf| {
-        let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib")
-    };
-    let mut crates: Vec<PathBuf> =
-        files.flatten().map(|file| file.path()).filter(is_crate).collect();
-    crates.sort_by_key(|path| fs::metadata(path).and_then(|data| data.modified()).ok());
-    crates.reverse();
-    crates
-}
-
 /// Compiles code with the crates that this program was built with. Returns the errors, with their lines.
 fn errors(name: &str, code: &str) -> Vec<(usize, String)> {
-    let program = std::env::current_exe().expect("the system knows the path of this program");
-    let folder = program.parent().expect("a program is in a folder");
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.rs"));
     fs::write(&file, code).expect("the folder for tests is writable");
-    let tokio = compiled(folder, "tokio").remove(0);
-    for libproc in compiled(folder, "libproc") {
-        let compiled = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
+    let tokio = libraries("tokio", "rlib").remove(0);
+    for libproc in libraries("libproc", "rlib") {
+        let compiled = rustc()
             .args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "--error-format=short"])
             .arg("--out-dir")
             .arg(env!("CARGO_TARGET_TMPDIR"))
-            .arg(format!("-Ldependency={}", folder.display()))
             .arg(format!("--extern=libproc={}", libproc.display()))
             .arg(format!("--extern=tokio={}", tokio.display()))
             .arg(&file)
@@ -186,7 +170,7 @@ fn errors(name: &str, code: &str) -> Vec<(usize, String)> {
         };
         return output.lines().filter_map(error).collect();
     }
-    panic!("no compiled libproc in {}", folder.display())
+    panic!("no compiled libproc fits its dependencies")
 }
 
 fn check(name: &str, mistakes: &[Mistake]) {

@@ -176,7 +176,7 @@ fn build(this: &Path) -> Result<PathBuf> {
     output::note("building the separate program of the benchmarks; later runs start at once");
     // If cargo has built this program, the other one goes beside it, else into the checkout.
     let profile = this.parent().context("this program has no directory")?;
-    let built_here = profile.join(".fingerprint").is_dir();
+    let built_here = profile.join(".cargo-lock").is_file();
     let debug = built_here && profile.file_name().is_some_and(|name| name == "debug");
     let target = match profile.parent().filter(|_| built_here) {
         Some(target) => target.to_owned(),

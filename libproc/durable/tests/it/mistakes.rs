@@ -3,8 +3,9 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
+
+use test_rig::built::{libraries, rustc};
 
 /// Marks the line of the expected error.
 const HERE: &str = "// here";
@@ -295,18 +296,6 @@ const MISTAKES: &[(&str, &str)] = &[
     ),
 ];
 
-/// Returns the compiled crates of this name, the latest first.
-fn compiled(folder: &Path, name: &str) -> Vec<PathBuf> {
-    let is_crate = |path: &PathBuf| {
-        let file = path.file_name().unwrap().to_string_lossy();
-        file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib")
-    };
-    let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
-    let mut crates: Vec<PathBuf> = files.filter(is_crate).collect();
-    crates.sort_by_key(|path| std::cmp::Reverse(path.metadata().unwrap().modified().unwrap()));
-    crates
-}
-
 /// Compiles a program with these crates. Returns the lines with errors.
 fn errors(code: &str, durable: &Path, serde: &Path) -> Vec<String> {
     let directory = tempfile::tempdir().unwrap();
@@ -314,7 +303,7 @@ fn errors(code: &str, durable: &Path, serde: &Path) -> Vec<String> {
         "#![deny(unused_must_use)] #![allow(dead_code, unused_imports, unused_variables)]{BEFORE}{code}"
     );
     fs::write(directory.path().join("a.rs"), source).unwrap();
-    let compiled = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
+    let compiled = rustc()
         .args([
             "--edition=2024",
             "--crate-type=lib",
@@ -322,7 +311,6 @@ fn errors(code: &str, durable: &Path, serde: &Path) -> Vec<String> {
             "--error-format=short",
             "a.rs",
         ])
-        .arg(format!("-Ldependency={}", durable.parent().unwrap().display()))
         .arg(format!("--extern=durable={}", durable.display()))
         .arg(format!("--extern=serde={}", serde.display()))
         .current_dir(directory.path())
@@ -340,9 +328,7 @@ fn errors(code: &str, durable: &Path, serde: &Path) -> Vec<String> {
 
 #[test]
 fn each_mistake_causes_one_error_at_its_line() {
-    let program = std::env::current_exe().unwrap();
-    let [durables, serdes] =
-        ["durable", "serde"].map(|name| compiled(program.parent().unwrap(), name));
+    let [durables, serdes] = ["durable", "serde"].map(|name| libraries(name, "rlib"));
     // Earlier builds may have left crates that do not fit each other.
     let mut pairs =
         durables.iter().flat_map(|durable| serdes.iter().map(move |serde| (durable, serde)));
