@@ -118,7 +118,8 @@ mod tests {
     use nix::sched::{CloneFlags, unshare};
 
     use super::*;
-    use crate::probe::{Neighbour, UNUSED};
+    use crate::netlink::Netlink;
+    use crate::probe::Neighbour;
     use crate::{Blocked, Leaks, Ruleset, is_installed, prepare_namespace, remove, rules};
 
     /// Runs a test on a thread with a network of its own.
@@ -166,8 +167,18 @@ mod tests {
     #[test]
     fn probe_avoids_the_addresses_of_another_agents_probe() {
         on_new_machine(false, || {
-            let _other = Neighbour::connect(&start(1), UNUSED).unwrap();
+            let _other = Neighbour::connect(&start(1), [192, 0, 2]).unwrap();
             assert_eq!(start(65).probe(false), Ok(Default::default()));
+        });
+    }
+
+    #[test]
+    fn probe_avoids_the_address_of_the_machine() {
+        on_new_machine(false, || {
+            let (machine, own) = (Netlink::open().unwrap(), [192, 0, 2, 2].into());
+            machine.create_bridge("eth0", [2, 0, 0, 0, 0, 1]).unwrap();
+            machine.set_address("eth0", own, "192.0.2.0/24".parse().unwrap()).unwrap();
+            assert_eq!(start(64).probe(false), Ok(Default::default()));
         });
     }
 

@@ -42,6 +42,12 @@ impl Names {
         format!("tp{:08x}{third:02x}{fourth:02x}", self.agent)
     }
 
+    /// Returns whether an agent has named this [`interface`](Names::interface).
+    pub(crate) fn is_port(name: &str) -> bool {
+        name.strip_prefix("tp")
+            .is_some_and(|id| id.len() == 12 && u64::from_str_radix(id, 16).is_ok())
+    }
+
     /// Returns a number that differs between most agents.
     pub(crate) fn seed(&self) -> u32 {
         self.agent

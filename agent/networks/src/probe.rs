@@ -1,7 +1,6 @@
 //! Finds out whether a firewall of the machine lets containers communicate, and whether the paths that must be closed
 //! are.
 
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsFd as _;
 use std::os::fd::BorrowedFd;
@@ -9,12 +8,14 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{self, UnixDatagram};
 use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use nix::sched::{CloneFlags, setns};
 
 use crate::bridge::hardware_address;
 use crate::connection::INTERFACE;
 use crate::netlink::{Netlink, Pair};
+use crate::routes::test_ranges;
 use crate::{Blocked, Bridge, BridgePort, Connection, Leaks, Network, Subnet, nft};
 
 /// Maximum time until a connection succeeds. The first packets are often lost, because the kernel enables new
@@ -22,10 +23,6 @@ use crate::{Blocked, Bridge, BridgePort, Connection, Leaks, Network, Subnet, nft
 const WAIT: Duration = Duration::from_secs(8);
 /// Time after which a connection is attempted again. The kernel itself would only repeat a lost packet after a second.
 const ATTEMPT: Duration = Duration::from_millis(250);
-/// Range of addresses that no machine uses, since it is reserved for documentation (TEST-NET-1).
-pub(crate) const UNUSED: [u8; 3] = [192, 0, 2];
-/// A second such range (TEST-NET-2), for another network of the machine.
-const SECOND_UNUSED: [u8; 3] = [198, 51, 100];
 /// Time after which a path counts as closed. Between working interfaces of one machine, a connection takes
 /// microseconds.
 const CLOSED: Duration = Duration::from_millis(50);
@@ -46,25 +43,28 @@ impl Bridge {
     /// # Errors
     /// The kernel refuses the interfaces or rules of the test. The text contains the reason.
     pub fn probe(&self, has_earlier_containers: bool) -> Result<(Blocked, Leaks), String> {
+        let routes = fs::read_to_string("/proc/thread-self/net/route").map_err(failed)?;
+        let [first, second, _] = test_ranges(&routes);
         let address = self.subnet.last();
         let container = Network {
             bridge: Some(BridgePort { names: self.names.clone(), subnet: self.subnet, address }),
             ..Network::default()
         };
         let container = container.connect()?;
-        let found = Neighbour::connect(self, UNUSED).and_then(|other| {
+        let found = Neighbour::connect(self, first).and_then(|other| {
             let (near, far) = (other.near, other.far);
             let ends =
                 Ends { container: container.as_fd(), other: other.network.as_fd(), near, far };
             let blocked = self.try_paths(&ends, has_earlier_containers)?;
-            Ok((blocked, self.try_closed_paths(&ends)?))
+            Ok((blocked, self.try_closed_paths(&ends, second)?))
         });
         delete_interface(&self.names.interface(address));
         found
     }
 
     /// Tries the paths that must be closed. The interfaces of `ends` must have been used, so that they lose no packets.
-    fn try_closed_paths(&self, ends: &Ends<'_>) -> Result<Leaks, String> {
+    /// `range` has the addresses for another network of the machine.
+    fn try_closed_paths(&self, ends: &Ends<'_>, range: [u8; 3]) -> Result<Leaks, String> {
         let listen = |network, ip| within(network, || TcpListener::bind((ip, 0))).map_err(failed);
         let is_open = |listener: &TcpListener| {
             let connect =
@@ -75,7 +75,7 @@ impl Bridge {
         if !self.is_exclusive() {
             return Ok(Leaks { to_containers, between_networks: false });
         }
-        let second = Neighbour::connect(self, SECOND_UNUSED)?;
+        let second = Neighbour::connect(self, range)?;
         let server = listen(second.network.as_fd(), second.far)?;
         // Waits for the new interface. If the machine cannot reach the server itself, its firewall is in the way.
         drop(connect_soon(&server.local_addr().map_err(failed)?, 4 * ATTEMPT));

@@ -1,4 +1,4 @@
-//! Choice of a range of addresses for the bridge to which the machine has no route.
+//! Choice of the addresses for the bridge and its tests, from ranges to which the machine has no route.
 
 use std::net::Ipv4Addr;
 
@@ -35,6 +35,18 @@ fn candidates(seed: u32) -> impl Iterator<Item = Subnet> {
     })
 }
 
+/// Returns the first bytes of the ranges that are reserved for documentation, in the order in which tests of the bridge
+/// should use them. Some virtual machines have their own address in such a range.
+pub(crate) fn test_ranges(routes: &str) -> [[u8; 3]; 3] {
+    let mut ranges = [[192, 0, 2], [198, 51, 100], [203, 0, 113]];
+    let foreign = || routes.lines().filter_map(parse).filter(|it| !Names::is_port(&it.interface));
+    ranges.sort_by_key(|&[a, b, c]| {
+        let range = Subnet::of(Ipv4Addr::new(a, b, c, 0), 24);
+        foreign().filter(|route| route.subnet.overlaps(range)).count()
+    });
+    ranges
+}
+
 /// Parses a line of `/proc/net/route`. `None`: a heading, or the default route.
 fn parse(line: &str) -> Option<Route> {
     let mut fields = line.split_whitespace();
@@ -66,6 +78,18 @@ mod tests {
                 &format!("{interface}\t{destination}\t00000000\t0001\t0\t0\t0\t{mask}\t0\t0\t0\n");
         }
         text
+    }
+
+    #[test]
+    fn tests_avoid_the_networks_of_the_machine_but_not_each_other() {
+        let first = |routes: &[_]| test_ranges(&table(routes))[0];
+        let vpn = ("tun0", [128, 0, 0, 0], [128, 0, 0, 0]);
+        let other_test = ("tp000000010202", [192, 0, 2, 0], [255, 255, 255, 252]);
+        assert_eq!(first(&[vpn, other_test]), [192, 0, 2]);
+        let own = ("eth0", [192, 0, 2, 0], [255, 255, 255, 252]);
+        assert_eq!(first(&[vpn, own]), [198, 51, 100]);
+        let second = ("eth1", [198, 51, 0, 0], [255, 255, 0, 0]);
+        assert_eq!(first(&[own, second]), [203, 0, 113]);
     }
 
     #[test]
