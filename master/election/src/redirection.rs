@@ -18,7 +18,7 @@ pub fn not_ready(target: &str) -> Response {
     let mut response = Response::error(StatusCode::SERVICE_UNAVAILABLE, text);
     // Browsers load the page again. Without a URL, they only scroll if the address has a fragment.
     let query = target.split_once('?').map_or("", |(_, query)| query);
-    if let Ok(refresh) = header::HeaderValue::try_from(format!("1; url=?{query}")) {
+    if let Ok(refresh) = header::HeaderValue::from_bytes(format!("1; url=?{query}").as_bytes()) {
         response.headers_mut().insert(header::REFRESH, refresh);
     }
     let code = header::HeaderValue::from_static(error_code::NO_LEADER);
@@ -35,7 +35,7 @@ pub fn redirection(detector: &Detector, here: SocketAddr, target: &str) -> Respo
         return not_ready(target);
     };
     let location = format!("//{}{target}", host_and_port(&leader));
-    let Ok(location) = header::HeaderValue::try_from(location) else {
+    let Ok(location) = header::HeaderValue::from_bytes(location.as_bytes()) else {
         let text = "the hostname of the leader is invalid\n";
         return Response::error(StatusCode::INTERNAL_SERVER_ERROR, text);
     };
@@ -66,6 +66,7 @@ mod tests {
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(response.headers()[header::REFRESH], "1; url=?7");
         assert_eq!(response.headers()[error_code::HEADER], "no_leader");
+        assert_eq!(not_ready("/?q=ü").headers()[header::REFRESH], "1; url=?q=ü");
     }
 
     #[test]

@@ -149,7 +149,8 @@ impl HttpClient {
             let mut request = self.request(entity, method, &query)?.method("POST");
             request = request.header(header::CONTENT_TYPE, MEDIA_TYPE);
             if let Delivery::Keyed(key) = &delivery {
-                request = request.header("idempotency-key", format!("\"{key}\""));
+                // As bytes, because a string must be ASCII.
+                request = request.header("idempotency-key", format!("\"{key}\"").into_bytes());
             }
             if method.promised.is_some() {
                 request = request.header(PREFER, WAIT);

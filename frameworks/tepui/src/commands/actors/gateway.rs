@@ -253,7 +253,7 @@ pub(super) async fn print(
     let is_repeatable = method == Method::GET || id.is_some();
     let mut request = credentials.request(method, path, body)?;
     if let Some(id) = id {
-        let id = HeaderValue::try_from(id).context("--id has a control character")?;
+        let id = HeaderValue::from_bytes(id.as_bytes()).context("--id has a control character")?;
         request.headers_mut().insert("idempotency-key", id);
     }
     let (mut last, mut may_be_handled) = (anyhow!("no host of {name} was found"), false);
