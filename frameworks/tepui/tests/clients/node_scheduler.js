@@ -2,14 +2,24 @@
  * A scheduler on mesos-framework, of Node: runs commands with ports, kills one, and ends.
  *
  * Usage: node node_scheduler.js HOST:PORT, with NODE_PATH set to where the client is installed.
- * Prints one line of JSON that says what it saw, for the test to judge. The client is the strictest
- * of all about frames: it takes each piece that comes for one record, and any status but 202 for
- * an error.
+ * Prints one line of JSON that says what it saw, for the test to judge. The client takes any status
+ * but 202 for an error.
  */
 "use strict";
 
 // The client writes its log beneath the directory it finds itself in.
 process.chdir(require("fs").mkdtempSync(require("path").join(require("os").tmpdir(), "node-")));
+
+// Node 26 joins the chunks of a response that arrive together, and the client expects one record in each.
+const incoming = require("http").IncomingMessage.prototype;
+const emit = incoming.emit;
+/** @type {(name: string, ...values: unknown[]) => boolean} */
+incoming.emit = function (name, ...values) {
+    if (name !== "data") {
+        return emit.call(this, name, ...values);
+    }
+    return String(values[0]).split(/(?<=\})(?=\d+\n)/).every((record) => emit.call(this, name, record));
+};
 
 const { Scheduler, Mesos } = require("mesos-framework");
 

@@ -35,7 +35,7 @@ test('a call returns its reply or a typed error', async () => {
   const agent = conversation('a key/with?signs');
   assert.equal((await agentAsk({ ...agent, body: { prompt: 'hi' } })).data, answerTo('hi'));
   const { error, response } = await agentApprove(agent);
-  assert.deepEqual([response.status, error?.details], [409, 'NothingToApprove']);
+  assert.deepEqual([response?.status, error?.details], [409, 'NothingToApprove']);
 });
 
 test('a call whose responses are lost takes effect once', async () => {
@@ -73,7 +73,7 @@ test('a call is repeated while its promise is open', async () => {
 test('a key that a proxy decodes reaches its own entity or is refused', async () => {
   const decoding: typeof fetch = (url, init) => fetch(String(url).replaceAll('%2F', '/'), init);
   assert.deepEqual((await agentLines(conversation('team/b', decoding))).data, []);
-  assert.equal((await agentLines(conversation('./b', decoding))).response.status, 400);
+  assert.equal((await agentLines(conversation('./b', decoding))).response?.status, 400);
   await assert.rejects(agentLines({ ...conversation('a/../b'), throwOnError: true }), /choose another key/);
 });
 
@@ -95,7 +95,7 @@ test('a call ends with 504 after a minute if any attempt may have run', async ({
     now += 30_000;
     return new Response('', { status: statuses.shift() });
   });
-  assert.deepEqual([(await agentCancel(agent)).response.status, statuses], [504, []]);
+  assert.deepEqual([(await agentCancel(agent)).response?.status, statuses], [504, []]);
 });
 
 test('a subscription resumes after a clean end and after a lost connection', async () => {
