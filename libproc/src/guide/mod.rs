@@ -35,6 +35,8 @@
 //!
 //! All examples are tested. The `examples` folder has longer programs.
 
+#![allow(rustdoc::redundant_explicit_links, reason = "links.txt must define each link")]
+
 // The first definition of a link wins, so links.txt replaces the relative links of each page in rustdoc.
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("links.txt"))]
 #[doc = include_str!("first_process.md")]
