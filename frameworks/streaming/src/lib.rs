@@ -12,6 +12,7 @@ mod codec;
 mod command;
 mod counters;
 mod files;
+mod http;
 mod job;
 mod log;
 mod print;

@@ -10,6 +10,7 @@ use ureq::http::{Response, StatusCode, header};
 use ureq::{Agent, Body, SendBody};
 
 use super::{FileError, FileSystem, Status};
+use crate::http;
 
 const PREFIX: &str = "/webhdfs/v1";
 /// Timeout for connections.
@@ -43,12 +44,9 @@ enum Method {
 
 impl WebHdfs {
     pub(crate) fn new(name_nodes: Vec<String>, user: String) -> WebHdfs {
-        let config = Agent::config_builder()
-            .proxy(None) // the nodes of a cluster are in its own network
+        let config = http::settings(CONNECT, ANSWER)
             .max_redirects(0)
             .max_redirects_will_error(false)
-            .timeout_connect(Some(CONNECT))
-            .timeout_recv_response(Some(ANSWER))
             .http_status_as_error(false);
         let client = Agent::new_with_config(config.build());
         WebHdfs { name_nodes, user, client }

@@ -13,6 +13,7 @@ use ureq::Agent;
 use super::{Attempt, Lost};
 use crate::counters::FRAMEWORK;
 use crate::files::Location;
+use crate::http;
 
 /// Maximum number of simultaneous downloads.
 const AT_ONCE: usize = 5;
@@ -47,7 +48,8 @@ pub(super) fn fetch_all(
     let sources = maps.iter().map(source).collect::<Result<Vec<Source>, _>>()?;
     let files: Vec<PathBuf> =
         (0..sources.len()).map(|map| directory.join(map.to_string())).collect();
-    let (client, reporter) = (client(), &attempt.reporter);
+    let client = http::settings(CONNECT, ANSWER).build().new_agent();
+    let reporter = &attempt.reporter;
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     thread::scope(|scope| {
         for _ in 0..AT_ONCE.min(sources.len()) {
@@ -73,14 +75,6 @@ pub(super) fn fetch_all(
     let (from, why) = (maps[*last].clone(), why.to_string());
     let maps = failed.iter().map(|(map, _)| *map as u32).collect();
     Err(Lost { maps, from, why }.into())
-}
-
-fn client() -> Agent {
-    let config = Agent::config_builder()
-        .proxy(None) // agents are in the network of the cluster
-        .timeout_connect(Some(CONNECT))
-        .timeout_recv_response(Some(ANSWER));
-    Agent::new_with_config(config.build())
 }
 
 fn fetch(client: &Agent, source: &Source, into: &Path) -> io::Result<u64> {
