@@ -18,4 +18,5 @@ pub mod services;
 pub mod spawn;
 pub mod tasks;
 
+use common_features as _; // only selects features; Cargo would report it as unused
 pub use message_benches::{actors, measure, remote};

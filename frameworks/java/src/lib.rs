@@ -30,3 +30,5 @@ mod scheduler;
 mod v1;
 mod variables;
 mod wire;
+
+use common_features as _; // only selects features; Cargo would report it as unused

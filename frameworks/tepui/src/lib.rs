@@ -62,6 +62,7 @@ mod workstation;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
+use common_features as _; // only selects features; Cargo would report it as unused
 
 /// Runs the command line of this OS process. `--version` prints the `commit`. `None`: it is unknown.
 pub fn main(commit: Option<&str>) -> ExitCode {
