@@ -154,10 +154,18 @@ impl Pool {
         self.is_short() && self.state.lock().ledger.has_backlog()
     }
 
-    /// See [`Reading::pauses_upload`].
-    pub(crate) fn pauses_upload(&self, received: usize, most: usize) -> bool {
-        let state = self.state.lock();
-        state.read().pauses_upload(received, most, state.memory)
+    /// Waits until a paused upload of up to `most` bytes may continue: alone, as long as it keeps the result.
+    /// `None`: memory has become free, so all uploads continue.
+    pub(crate) async fn resume_upload(self: &Arc<Self>, most: usize) -> Option<Reservation> {
+        let _first = self.queues[Use::Upload as usize].lock().await;
+        while !self.allows_growth(most) {
+            let released = self.released.notified();
+            if self.fits(Use::Upload, most) {
+                return Some(self.count(Use::Upload, most));
+            }
+            let _ = timeout(RECHECK, released).await;
+        }
+        None
     }
 
     /// See [`Reading::allows_growth`].

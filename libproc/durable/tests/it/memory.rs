@@ -293,16 +293,17 @@ fn routes() -> Router<Client> {
         StatusCode::SWITCHING_PROTOCOLS
     };
     let photo = post(async |photo: Bytes| photo.len().to_string());
-    // Like a decompressor, this needs much memory for each piece of a body.
-    let unpack = async |body: Body| {
+    // Like a decompressor, this needs much memory for each piece of a body. It keeps the result for some milliseconds.
+    let unpack = async |Path(kept_ms): Path<u64>, body: Body| {
         let pieces = body.into_data_stream().map(|piece| vec![1_u8; 32 * piece.unwrap().len()]);
-        std::hint::black_box(pieces.collect::<Vec<_>>().await);
+        let _unpacked = std::hint::black_box(pieces.collect::<Vec<_>>().await);
+        sleep(Duration::from_millis(kept_ms)).await;
     };
     // Like a cache of the program, this takes the host above half of its memory.
     let fill = async || std::mem::forget(std::hint::black_box(vec![1_u8; MEMORY / 2]));
     Router::new()
         .route("/fill", post(fill))
-        .route("/unpack", post(unpack))
+        .route("/unpack/{kept_ms}", post(unpack))
         .route("/files/{key}", get(download).post(upload))
         .route("/save", post(save))
         .route("/replace", post(replace))
@@ -497,9 +498,11 @@ async fn bodies_above_the_default_limit_of_axum_stay_within_the_memory() {
     }
 }
 
+#[cfg(target_env = "gnu")]
 #[tokio::test]
 async fn chunked_uploads_to_a_route_stay_within_the_memory() {
-    let (host, chunk) = (Host::start(), format!("{:x}\r\n{}\r\n", TEXT / 5, "x".repeat(TEXT / 5)));
+    let Some((command, _meminfo)) = on_small_machine() else { return };
+    let (host, chunk) = (Host::start_with(command), chunk(TEXT / 5));
     let head = "POST /files/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
     let upload = async |_| {
         let (mut stream, mut line) = (TcpStream::connect(host.address).await.unwrap(), [0; 12]);
@@ -515,17 +518,20 @@ async fn chunked_uploads_to_a_route_stay_within_the_memory() {
     assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
 }
 
-/// Begins 300 uploads with `first` bytes each on a half-full host, and then sends their rests at the same time.
 #[cfg(target_env = "gnu")]
-async fn check_chunked_uploads(first: usize) {
-    let Some((command, _meminfo)) = on_small_machine() else { return };
+fn chunk(bytes: usize) -> String {
+    format!("{bytes:x}\r\n{}\r\n", "x".repeat(bytes))
+}
+
+/// Begins `count` uploads on a half-full host, and then sends their rests at the same time. Returns the peak memory in
+/// percent of the limit. `None`: the test is not tried.
+#[cfg(target_env = "gnu")]
+async fn upload_together(count: usize, begun: &str, rest: &str) -> Option<usize> {
+    let (command, _meminfo) = on_small_machine()?;
     let host = Host::start_with(command);
     host.send("POST /fill HTTP/1.1", "").await.read_u8().await.unwrap();
-    let head = "POST /unpack HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked";
-    let chunk = |bytes: usize| format!("{bytes:x}\r\n{}\r\n", "x".repeat(bytes));
-    let (begun, rest) = (format!("{head}\r\n\r\n{}", chunk(first)), chunk(TEXT / 5) + &chunk(0));
     let mut streams = Vec::new();
-    for _ in 0..300 {
+    for _ in 0..count {
         let mut stream = TcpStream::connect(host.address).await.unwrap();
         stream.write_all(begun.as_bytes()).await.unwrap();
         streams.push(stream);
@@ -538,7 +544,16 @@ async fn check_chunked_uploads(first: usize) {
         assert_eq!(&line, b"HTTP/1.1 200");
     };
     join_all(streams.into_iter().map(upload)).await;
-    assert!(host.peak() < MEMORY / 10 * 9, "the host has used {} MB", host.peak() >> 20);
+    Some(100 * host.peak() / MEMORY)
+}
+
+/// Sends 300 chunked uploads, which begin with `first` bytes each.
+#[cfg(target_env = "gnu")]
+async fn check_chunked_uploads(first: usize) {
+    let head = "POST /unpack/0 HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked";
+    let (begun, rest) = (format!("{head}\r\n\r\n{}", chunk(first)), chunk(TEXT / 5) + &chunk(0));
+    let peak = upload_together(300, &begun, &rest).await;
+    assert!(peak.is_none_or(|percent| percent < 90), "the host has used {peak:?} %");
 }
 
 #[cfg(target_env = "gnu")]
@@ -551,6 +566,58 @@ async fn hundreds_of_chunked_uploads_pause_before_they_fill_the_memory() {
 #[tokio::test]
 async fn chunked_uploads_pause_before_their_route_starts() {
     check_chunked_uploads(20_000).await;
+}
+
+#[cfg(target_env = "gnu")]
+#[tokio::test]
+async fn uploads_that_need_more_memory_than_their_length_stay_within_the_memory() {
+    for (count, length, header) in [(80, 100_000, ""), (300, 15_000, "Content-Encoding: gzip\r\n")]
+    {
+        let head = format!("POST /unpack/50 HTTP/1.1\r\nHost: localhost\r\n{header}");
+        let begun = format!("{head}Content-Length: {length}\r\n\r\n");
+        let peak = upload_together(count, &begun, &"x".repeat(length)).await;
+        assert!(peak.is_none_or(|percent| percent < 100), "the host has used {peak:?} %: {begun}");
+    }
+}
+
+#[cfg(target_env = "gnu")]
+#[tokio::test]
+async fn small_bodies_in_many_pieces_stay_within_the_memory() {
+    let Some((command, _meminfo)) = on_small_machine() else { return };
+    let host = Host::start_with(command);
+    host.send("POST /fill HTTP/1.1", "").await.read_u8().await.unwrap();
+    let head = "POST /photo HTTP/1.1\r\nHost: localhost\r\nContent-Length: 15000\r\n\r\n";
+    let upload = async |_| {
+        let (mut stream, mut line) = (TcpStream::connect(host.address).await.unwrap(), [0; 12]);
+        stream.set_nodelay(true).unwrap();
+        for part in [head].into_iter().chain([&*"x".repeat(100); 150]) {
+            stream.write_all(part.as_bytes()).await.unwrap();
+            sleep(Duration::from_millis(50)).await; // the host reads each piece into a new buffer
+        }
+        stream.read_exact(&mut line).await.unwrap();
+        assert_eq!(&line, b"HTTP/1.1 200");
+    };
+    join_all((0..200).map(upload)).await;
+    assert!(host.peak() < MEMORY, "the host has used {} MB", host.peak() >> 20);
+}
+
+#[cfg(target_env = "gnu")]
+#[tokio::test]
+async fn small_body_does_not_wait_for_an_upload_on_a_full_host() {
+    let Some((command, _meminfo)) = on_small_machine() else { return };
+    let host = Host::start_with(command);
+    for _ in 0..2 {
+        host.response("POST /fill HTTP/1.1", "", Duration::ZERO).await;
+    }
+    let (mut slow, mut line) = (TcpStream::connect(host.address).await.unwrap(), [0; 12]);
+    let head = "POST /photo HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
+    slow.write_all(format!("{head}{}", chunk(TEXT / 10)).as_bytes()).await.unwrap();
+    host.send("GET /health HTTP/1.1", "").await; // answered after that upload has begun
+    assert!(host.response("POST /photo HTTP/1.1", "small", Duration::ZERO).await.ends_with('5'));
+    // The host did not have to end the slow upload for that request.
+    slow.write_all(chunk(0).as_bytes()).await.unwrap();
+    slow.read_exact(&mut line).await.unwrap();
+    assert_eq!(&line, b"HTTP/1.1 200");
 }
 
 #[tokio::test]

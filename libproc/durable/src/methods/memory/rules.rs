@@ -7,6 +7,8 @@ use entities::__private::{CRITICAL_PERCENT, REPLY_HEADROOM};
 
 /// Bytes that a connection counts as. An idle one uses about 20 KB.
 pub(crate) const CONNECTION: usize = 48 << 10;
+/// Bytes by which a connection can grow after it was accepted. In a burst, all are accepted before the first one grows.
+const GROWTH: usize = 28 << 10;
 /// Bytes that a connection counts as once hyper has given it up: for events, or for a WebSocket.
 pub(crate) const STREAM: usize = 8 << 10;
 /// Size in bytes from which a request or a reply needs a reservation. Its connection covers a smaller one.
@@ -39,7 +41,7 @@ pub(crate) enum Use {
     LongLived,
     /// The body of a request, from before it is read.
     Request,
-    /// The rest of a body that a route may stream or collect. It can take long, so other bodies do not queue behind it.
+    /// The one upload that continues while the others are paused.
     Upload,
     /// The message of a route's call that waits for [`Use::Handling`]. If it does not fit, the call fails to free it.
     Message,
@@ -82,13 +84,6 @@ impl Reading {
     pub(super) fn allows_growth(self, bytes: usize, memory: usize) -> bool {
         let headroom = (REPLY_HEADROOM * bytes / (memory / 100).max(1)).min(HEADROOM_PERCENT);
         self.enforced_percent + headroom < CRITICAL_PERCENT
-    }
-
-    /// Returns true if an upload of up to `most` bytes needs a reservation for its next read. Small bodies need one
-    /// later than large ones, so that they rarely wait for those.
-    pub(super) fn pauses_upload(self, received: usize, most: usize, memory: usize) -> bool {
-        (received >= LARGE / 2 && self.percent >= REFUSE_PERCENT)
-            || !self.allows_growth(most, memory)
     }
 }
 
@@ -149,15 +144,15 @@ impl Ledger {
             .sum::<usize>();
         let (connections, open) = (of_connections(&self.bytes), self.connections());
         let room = (memory / 2 - reserve).max(CONNECTIONS_MIN * CONNECTION);
-        let for_requests = open - self.counts[Use::LongLived as usize];
         let below = |most: usize, used| most.saturating_sub(used) * (memory / 100);
+        let for_requests = open - self.counts[Use::LongLived as usize];
+        let may_grow = |Reading { enforced_percent, .. }| {
+            let growth = (for_requests + self.counts[Use::Health as usize]) * GROWTH;
+            enforced_percent == 0 || growth < below(CRITICAL_PERCENT, enforced_percent)
+        };
         match purpose {
-            Use::Health => {
-                count < excess && (count < CRITICAL_CONNECTIONS || !read().is_critical())
-            }
-            Use::Call | Use::Route
-                if for_requests >= CRITICAL_CONNECTIONS && read().is_critical() =>
-            {
+            Use::Health => count < excess && (count < CRITICAL_CONNECTIONS || may_grow(read())),
+            Use::Call | Use::Route if for_requests >= CRITICAL_CONNECTIONS && !may_grow(read()) => {
                 false
             }
             Use::Call => connections + bytes <= room && open < sockets,
@@ -178,6 +173,9 @@ impl Ledger {
                 // One at a time, whatever its size. So requests that wait to be handled cannot block each other.
                 let is_alone =
                     count == 0 && !self.has_backlog() && (output < LARGE || bytes <= safe);
+                if purpose == Use::Upload {
+                    return is_alone;
+                }
                 // New bodies wait while many messages wait. Otherwise their calls would fail or pile up too.
                 let ahead = if purpose == Use::Handling {
                     0
@@ -233,17 +231,6 @@ mod tests {
             count += 1;
         }
         count
-    }
-
-    #[test]
-    fn beginning_of_an_upload_pauses_later_than_its_rest() {
-        let first_pause = |received| {
-            (0..100).find(|&percent| {
-                let reading = Reading { percent, enforced_percent: percent };
-                reading.pauses_upload(received, 8 * MIB, 128 * MIB)
-            })
-        };
-        assert_eq!([0, 1000, LARGE].map(first_pause), [Some(80), Some(80), Some(70)]);
     }
 
     #[test]
@@ -325,9 +312,9 @@ mod tests {
     }
 
     #[test]
-    fn long_uploads_leave_room_for_other_bodies() {
+    fn one_paused_upload_continues_and_leaves_room_for_other_bodies() {
         let mut host = host(128, usize::MAX);
-        assert_eq!(fill(&mut host, Use::Upload, 8 * MIB, 75), 2);
+        assert_eq!(fill(&mut host, Use::Upload, 8 * MIB, 75), 1);
         assert_eq!(fill(&mut host, Request, MIB, 75), 16);
     }
 
@@ -353,8 +340,10 @@ mod tests {
     }
 
     #[test]
-    fn few_connections_are_accepted_while_memory_is_critical() {
-        for (percent, expected) in [(89, [CONNECTIONS_MIN, 256]), (90, [CRITICAL_CONNECTIONS; 2])] {
+    fn connections_are_accepted_while_all_of_them_can_grow() {
+        for (percent, expected) in
+            [(50, [CONNECTIONS_MIN, 256]), (80, [469, 64]), (90, [CRITICAL_CONNECTIONS; 2])]
+        {
             let mut ledger =
                 Ledger::new(Capacity { memory: 128 << 20, sockets: 10_000, excess: 256 });
             let read = || Reading { percent, enforced_percent: percent };

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
+use hyper::header;
+use hyper::http::request::Parts;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -19,12 +21,14 @@ use crate::methods::memory::{LARGE, Pool, Reservation, Use, exhausted};
 /// Maximum size of the body of a call, in bytes.
 pub(super) const BODY_MAX: usize = 1 << 20;
 /// Maximum size of a body that axum collects by default, in bytes. Routes usually stream larger ones.
-const COLLECTED_MAX: u64 = 2 << 20;
+const COLLECTED_MAX: usize = 2 << 20;
 /// Bytes of the host's memory for each byte of the largest body that a route may collect. Such a body and its copy fit
 /// into a host that is nearly full.
 const MEMORY_PER_COLLECTED: usize = 16;
 /// Maximum time for receiving a body.
 pub(super) const BODY: Duration = Duration::from_secs(30);
+/// Maximum pause of an upload whose route has started. Published ports and proxies end a connection after a minute.
+const PAUSE: Duration = Duration::from_secs(50);
 /// Maximum time for which a refusal waits for the body, so that the connection can stay open.
 const DISCARDING: Duration = Duration::from_secs(1);
 /// Pause after which a refused client is no longer expected to send.
@@ -35,65 +39,91 @@ pub(super) async fn reserve(pool: &Arc<Pool>, purpose: Use, bytes: usize) -> Res
     Box::pin(timeout(REPLY, pool.reserve(purpose, || bytes))).await.map_err(|_| exhausted())
 }
 
-/// Waits until there is memory for a body that a route may collect. `None`: it needs no reservation.
-pub(super) async fn admit(body: &Incoming, pool: &Arc<Pool>) -> Result<Option<Reservation>> {
-    match body.size_hint().exact().filter(|it| (LARGE as u64..=COLLECTED_MAX).contains(it)) {
-        Some(bytes) => reserve(pool, Use::Request, bytes as usize).await.map(Some),
-        None => Ok(None),
+/// A body that a route may stream or collect.
+///
+/// Its length does not tell how much memory the route needs for it: the route may decompress it, and each small piece
+/// keeps a whole buffer of hyper alive. So uploads pause when the real memory is nearly full, except for one at a time.
+pub(super) struct Upload {
+    socket: Socket,
+    pool: Arc<Pool>,
+    /// Maximum number of bytes that the route may collect.
+    most: usize,
+    /// Keeps most uploads from starting if they would have to pause. `None`: the length is unknown, small or large.
+    _reserved: Option<Reservation>,
+    /// `None`: this is not the upload that continues while others pause.
+    turn: Option<Reservation>,
+}
+
+impl Upload {
+    /// Waits until the route may start, for a limited time. `None`: the body is empty, or too large to be collected.
+    pub(super) async fn admit(
+        head: &Parts,
+        body: &Incoming,
+        socket: &Socket,
+        pool: &Arc<Pool>,
+    ) -> Result<Option<Upload>> {
+        let length = body.size_hint().exact().map(|it| it.try_into().unwrap_or(usize::MAX));
+        let collectable = (pool.memory() / MEMORY_PER_COLLECTED).max(COLLECTED_MAX);
+        if length.is_some_and(|it| it == 0 || it > collectable) {
+            return Ok(None);
+        }
+        let is_plain = !head.headers.contains_key(header::CONTENT_ENCODING);
+        let most = length.filter(|_| is_plain).unwrap_or(collectable);
+        let admitted = async {
+            let _reserved = match length {
+                Some(bytes @ LARGE..=COLLECTED_MAX) => {
+                    Some(pool.reserve(Use::Request, || bytes).await)
+                }
+                _ => None,
+            };
+            // A route can need much memory for the piece that has arrived with the head.
+            let turn = match most < LARGE || pool.allows_growth(most) {
+                true => None,
+                false => pool.resume_upload(most).await,
+            };
+            Some(Upload { socket: socket.clone(), pool: pool.clone(), most, _reserved, turn })
+        };
+        Box::pin(timeout(REPLY, admitted)).await.map_err(|_| exhausted())
+    }
+
+    /// Runs the route, and pauses its body while memory is short. Fails if a pause lasts too long.
+    pub(super) async fn pace<T>(mut self, route: impl Future<Output = T>) -> Result<T> {
+        let before = self.socket.received();
+        let received = || self.socket.received().wrapping_sub(before);
+        let paced = async {
+            // A small body usually arrives with its head or in one more piece, which its connection covers.
+            poll_fn(|_| ready_if(self.most >= LARGE || received() > 0)).await;
+            while received() <= self.most {
+                if self.turn.is_none() {
+                    let gated = self.socket.gate(self.most);
+                    poll_fn(|_| ready_if(gated.is_stopped() || received() > self.most)).await;
+                    if gated.is_stopped() {
+                        let text = "this host lacks the memory for the rest of the body: send the request again";
+                        let resumed = timeout(PAUSE, self.pool.resume_upload(self.most)).await;
+                        self.turn = resumed.map_err(|_| Failure::new(503, text))?;
+                    }
+                    continue;
+                }
+                // The route may still hold a complete body, so the turn also lasts while no input is left.
+                let next = received() + LARGE;
+                if timeout(BODY, poll_fn(|_| ready_if(received() >= next))).await.is_err() {
+                    self.turn = None;
+                }
+            }
+            self.turn = None; // the route streams a longer body
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            done = route => Ok(done),
+            failed = paced => failed,
+        }
     }
 }
 
-/// Runs a route whose body has no reservation, because its `length` is unknown or large. The route may stream the body
-/// or collect it. So the upload pauses only on a nearly full host, until there is memory for the rest of the largest
-/// body that it may have. Fails if the route cannot start in time.
-pub(super) async fn pace<T>(
-    route: impl Future<Output = T>,
-    length: Option<u64>,
-    socket: &Socket,
-    pool: &Arc<Pool>,
-) -> Result<T> {
-    let collectable = (pool.memory() / MEMORY_PER_COLLECTED).max(COLLECTED_MAX as usize);
-    let most = match length {
-        None => collectable,
-        Some(length) if length <= collectable as u64 => length as usize,
-        Some(_) => return Ok(route.await),
-    };
-    let before = socket.received();
-    let received = || socket.received().wrapping_sub(before);
-    // A route can need much memory for the piece that has arrived with the head, for example to decompress it.
-    let mut first = None;
-    if socket.pauses_upload(0, most) {
-        let _gated = socket.gate(most);
-        first = Some(reserve(pool, Use::Upload, most).await?);
-    }
-    let paced = async {
-        while received() < most {
-            let mut reserved = first.take();
-            if reserved.is_none() {
-                let gated = socket.gate(most);
-                if timeout(BODY, gated.stopped()).await.is_err() || received() >= most {
-                    continue; // with a new gate, a trickle never counts as a large upload
-                }
-                reserved = Some(pool.reserve(Use::Upload, || most - received()).await);
-            }
-            while received() < most {
-                let next = received() + LARGE;
-                // The condition needs no waker, because each piece of the body wakes the route.
-                let progress =
-                    poll_fn(|_| if received() >= next { Poll::Ready(()) } else { Poll::Pending });
-                if timeout(BODY, progress).await.is_err() {
-                    break;
-                }
-            }
-            drop(reserved);
-        }
-        pending().await // the route streams a longer body
-    };
-    tokio::select! {
-        biased;
-        done = route => Ok(done),
-        never = paced => never,
-    }
+/// Completes a wait for input. It needs no waker, because hyper polls the route after each read.
+fn ready_if(is_ready: bool) -> Poll<()> {
+    if is_ready { Poll::Ready(()) } else { Poll::Pending }
 }
 
 /// Reads the body of a call. A large one comes with its reservation.
@@ -110,7 +140,7 @@ pub(super) async fn read(
             let text = "the body is larger than 1 MiB: split the request into several messages";
             return Err(Failure::new(413, text));
         }
-        let is_paused = || declared.is_none() && socket.pauses_upload(length, BODY_MAX);
+        let is_paused = || declared.is_none() && socket.pauses_upload(BODY_MAX);
         if reserved.is_none() && (length >= LARGE || is_paused()) {
             reserved = Some(reserve(pool, Use::Request, declared.unwrap_or(BODY_MAX)).await?);
             bytes.reserve(length);

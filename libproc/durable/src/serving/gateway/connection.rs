@@ -27,7 +27,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::bodies::{self, BODY};
+use super::bodies::{self, BODY, Upload};
 use super::events::{self, Events, Paced};
 use super::server::{Listening, Phase};
 use super::socket::Socket;
@@ -350,8 +350,8 @@ impl Connection {
     ) -> Result<Response, Failure> {
         let _running = (!self.is_ending()).then(|| self.port.routes.subscribe());
         let asked = Asked::of(&head, self.has_unread_input.get());
-        let reserved =
-            bodies::admit(body.as_ref().expect("no route has run"), &self.port.pool).await?;
+        let input = body.as_ref().expect("no route has run");
+        let upload = Upload::admit(&head, input, &self.socket, &self.port.pool).await?;
         let upgrade = head.headers.get(header::UPGRADE);
         let is_websocket =
             upgrade.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket"));
@@ -361,16 +361,14 @@ impl Connection {
             self.admit_effect().await?;
         }
         let mut request = Request::from_parts(head, body.take().expect("no route has run"));
-        let length = request.body().size_hint().exact();
         request.extensions_mut().insert(ConnectInfo(self.client));
-        let mut response = routes(request);
-        if reserved.is_none() && length.is_none_or(|it| it >= LARGE as u64) {
-            let (socket, pool) = (self.socket.clone(), self.port.pool.clone());
-            response = Box::pin(async move {
-                bodies::pace(response, length, &socket, &pool).await.into_response()
-            });
-        }
-        let response = AssertUnwindSafe(response).catch_unwind();
+        let response = routes(request);
+        let paced = async {
+            let Some(upload) = upload else { return response.await };
+            let paced = Box::pin(upload.pace(response)).await;
+            paced.inspect_err(|_| self.must_close.set(true)).into_response()
+        };
+        let response = AssertUnwindSafe(paced).catch_unwind();
         let text = "the route has panicked: see the log of the hosts";
         let response = self.receive(response).await?.map_err(|_| Failure::internal(text))?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {

@@ -57,8 +57,6 @@ struct Shared {
 /// Stops an upload before a read for which the host lacks memory. After that read it would be too late, because
 /// hundreds of uploads can read at the same time.
 struct Gate {
-    /// The value of [`Shared::received`] when the gate was created.
-    start: usize,
     /// Maximum size of the body, in bytes.
     most: usize,
     /// The task that waits to read. `None`: the gate is open.
@@ -69,10 +67,8 @@ struct Gate {
 pub(super) struct Gated<'a>(&'a Socket);
 
 impl Gated<'_> {
-    /// Completes when the input has stopped. It needs no waker, because hyper polls the route after each read.
-    pub(super) async fn stopped(&self) {
-        let is_stopped = || self.0.0.lock().gate.as_ref().is_some_and(|it| it.stopped.is_some());
-        poll_fn(|_| if is_stopped() { Poll::Ready(()) } else { Poll::Pending }).await;
+    pub(super) fn is_stopped(&self) -> bool {
+        self.0.0.lock().gate.as_ref().is_some_and(|it| it.stopped.is_some())
     }
 }
 
@@ -107,16 +103,15 @@ struct Upgrade {
 }
 
 impl Shared {
-    fn pauses_upload(&self, received: usize, most: usize) -> bool {
+    fn pauses_upload(&self, most: usize) -> bool {
         let peek = || socket2::SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]);
-        self.pool.pauses_upload(received, most) && matches!(peek(), Ok(1..))
+        !self.pool.allows_growth(most) && matches!(peek(), Ok(1..))
     }
 
     /// Returns true if the gate stops the input. It stays open while the client sends nothing.
     fn stops_input(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(Gate { start, most, stopped }) = &self.gate else { return false };
-        let stops =
-            stopped.is_some() || self.pauses_upload(self.received.wrapping_sub(*start), *most);
+        let Some(Gate { most, stopped }) = &self.gate else { return false };
+        let stops = stopped.is_some() || self.pauses_upload(*most);
         if let Some(gate) = self.gate.as_mut().filter(|_| stops) {
             gate.stopped = Some(cx.waker().clone());
         }
@@ -238,15 +233,14 @@ impl Socket {
         self.0.lock().received
     }
 
-    /// Returns true if input waits for which an upload [needs a reservation](Pool::pauses_upload).
-    pub(super) fn pauses_upload(&self, received: usize, most: usize) -> bool {
-        self.0.lock().pauses_upload(received, most)
+    /// Returns true if input waits, and the host lacks the memory for an upload of up to `most` bytes.
+    pub(super) fn pauses_upload(&self, most: usize) -> bool {
+        self.0.lock().pauses_upload(most)
     }
 
-    /// Stops the input once an upload of up to `most` bytes [needs a reservation](Pool::pauses_upload).
+    /// Stops the input once the host lacks the memory for an upload of up to `most` bytes.
     pub(super) fn gate(&self, most: usize) -> Gated<'_> {
-        let shared = &mut *self.0.lock();
-        shared.gate = Some(Gate { start: shared.received, most, stopped: None });
+        self.0.lock().gate = Some(Gate { most, stopped: None });
         Gated(self)
     }
 
