@@ -24,7 +24,7 @@ use nix::{
     sys::{
         prctl,
         signal::{SigHandler, Signal, signal},
-        wait::{WaitStatus, waitpid},
+        wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid},
     },
     unistd::{self, ForkResult, Pid, getppid, pause, pipe2, setpgid, setsid},
 };
@@ -137,8 +137,8 @@ impl Init {
         if container.user_namespace.is_some()
             && let (Some(pid), answer) = rootless::split_answer(&text)
         {
-            init.process = open_process(pid).map_err(|_| answer.clone())?;
-            (init.pid, init.parent, text) = (pid, Some(child), answer);
+            init.switch_to_child(pid).map_err(system("open a process"))?;
+            text = answer;
         }
         match text.strip_prefix(READY) {
             Some("") => {
@@ -149,6 +149,26 @@ impl Init {
             None if text.is_empty() => Err("the init process of the container exited".to_owned()),
             None => Err(text),
         }
+    }
+
+    /// Refers to the first process in a user namespace instead of its parent. If a short program has already been
+    /// reaped, the parent takes its place, because it ends in the same way.
+    fn switch_to_child(&mut self, child: Pid) -> io::Result<()> {
+        let error = match open_process(child) {
+            Ok(process) => {
+                (self.parent, self.pid, self.process) = (Some(self.pid), child, process);
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        // Depending on its version, Linux returns the last two for a process that is just being reaped.
+        if !matches!(error.raw_os_error(), Some(libc::ESRCH | libc::EINVAL | libc::ENOENT)) {
+            return Err(error);
+        }
+        // Until the parent has exited, other processes could join its namespaces instead of those of the container.
+        let exited = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
+        while waitid(Id::Pid(self.pid), exited) == Err(Errno::EINTR) {}
+        Ok(())
     }
 
     /// Finds the namespaces of an existing process.
@@ -440,6 +460,17 @@ pub(crate) fn number(init: &Init) -> i32 {
 mod tests {
     use super::*;
     use crate::ImageChanges;
+
+    #[test]
+    fn exit_code_is_kept_if_the_program_was_reaped_before_it_was_opened() {
+        let shell = |line| std::process::Command::new("sh").args(["-c", line]).spawn().unwrap();
+        let (mut parent, mut program) = (shell("exit 6"), shell("exit 6"));
+        program.wait().unwrap();
+        let mut init = Init::find(parent.id()).unwrap();
+        init.switch_to_child(Pid::from_raw(program.id() as i32)).unwrap();
+        assert_eq!(init.child(), parent.id());
+        assert_eq!(parent.try_wait().unwrap().and_then(|status| status.code()), Some(6));
+    }
 
     #[test]
     fn kernel_parameters_of_a_shared_network_are_set_once() {
