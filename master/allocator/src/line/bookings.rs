@@ -391,6 +391,11 @@ impl Walk<'_> {
                 self.check_booking(&booking);
                 self.displace(&booking);
                 self.watch(&booking);
+                // An earlier booking of the request may have lent this room. Only the next round can take it back.
+                let is_lent = |task: &Task| task.detail.lender == Some(booking.serial);
+                if booking.agents().flat_map(|agent| self.tasks_on(agent)).any(is_lent) {
+                    self.wake(now_ms + 1);
+                }
                 self.changes.asks[ask].memo.vain = None;
                 self.add_booking(booking, None);
                 self.charge(ask, wanted);

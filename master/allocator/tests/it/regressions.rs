@@ -391,3 +391,25 @@ fn gang_that_waits_for_quota_keeps_its_turn_when_others_book_the_agents() {
     cluster.submit(job("gang", "queue", 8, 182).gang(2).limit(364)).run(900);
     assert!(cluster.start_of("gang").is_some(), "{}", cluster.history());
 }
+
+#[test]
+fn new_booking_takes_back_room_that_an_earlier_one_has_lent() {
+    let jobs = [
+        (job("1", "c", 6, 1410).gang(2).of("ann"), 260),
+        (job("borrower", "b", 3, 1680).low().grace(4), 320),
+        (job("3", "b", 5, 320).array(2), 110),
+        (job("4", "b", 1, 2720), 210),
+        (job("5", "c", 8, 1630).array(2), 280),
+        (job("6", "a", 7, 2700).low().grace(4), 210),
+        (job("lender", "c", 5, 320).array(3).of("bob"), 160),
+        (job("8", "b", 8, 2440).array(2), 2090),
+        (job("9", "a", 3, 2570).array(5).low().grace(4), 1070),
+    ];
+    let mut cluster = busy(&[8, 8], &[], &jobs);
+    let waits = |cluster: &Cluster| cluster.waiting.iter().any(|it| it.tasks.name == "lender");
+    assert!(waits(&cluster));
+    // This job would take free room, so the lender books it again.
+    cluster.submit(job("10", "b", 2, 1130)).run(5);
+    assert!(!waits(&cluster), "{}", cluster.history());
+    assert_eq!(cluster.victims(), ["borrower"; 2]);
+}
