@@ -62,10 +62,11 @@ pub(crate) async fn serve(
         }
         let has_hosts = !couriers.is_empty();
         tokio::select! {
-            _ = join_all(couriers), if has_hosts => {}
+            biased;
             changed = readers.changed() => if changed.is_err() {
                 return;
             },
+            _ = join_all(couriers), if has_hosts => {}
         }
     }
 }

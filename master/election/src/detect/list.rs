@@ -44,9 +44,10 @@ impl Search {
             let pause = if leader.is_some() { LOOK } else { SEARCH };
             publish(leader, &self.found);
             tokio::select! {
+                biased;
+                () = self.found.closed() => {}
                 () = self.missed.notified() => tokio::time::sleep(SEARCH / 5).await,
                 () = tokio::time::sleep(pause) => {}
-                () = self.found.closed() => {}
             }
         }
     }

@@ -22,6 +22,7 @@ pub(super) async fn follow(
 ) {
     loop {
         let is_missed = tokio::select! {
+            biased;
             () = found.closed() => return,
             () = missed.notified() => {
                 tokio::time::sleep(MISSED).await;

@@ -80,8 +80,9 @@ pub(crate) async fn keep(
                 interval = interval.min(SHORT / RENEWALS);
             }
             tokio::select! {
-                () = sleep_until(sent + interval) => {}
+                biased;
                 () = tell.closed() => break,
+                () = sleep_until(sent + interval) => {}
             }
         }
         lease.end();
