@@ -152,7 +152,7 @@ impl Init {
     }
 
     /// Refers to the first process in a user namespace instead of its parent. If a short program has already been
-    /// reaped, the parent takes its place, because it ends in the same way.
+    /// reaped, the parent takes its place, because it exits with the program's code or signal.
     fn switch_to_child(&mut self, child: Pid) -> io::Result<()> {
         let error = match open_process(child) {
             Ok(process) => {
@@ -161,7 +161,7 @@ impl Init {
             }
             Err(error) => error,
         };
-        // Depending on its version, Linux returns the last two for a process that is just being reaped.
+        // Some versions of Linux return EINVAL or ENOENT instead of ESRCH while the process is being reaped.
         if !matches!(error.raw_os_error(), Some(libc::ESRCH | libc::EINVAL | libc::ENOENT)) {
             return Err(error);
         }
