@@ -6,6 +6,7 @@ use api::authority::{NotAllowed, Requester};
 use libproc::http::{Answer, Request, Respond as _, Response, StatusCode};
 use libproc::prelude::*;
 use mesos_api::agent::call::SetLoggingLevel;
+use mesos_api::convert::shown_task;
 use mesos_api::verbosity::toggled;
 use serde_json::{Value, json};
 use small_code::SortedMap;
@@ -38,7 +39,7 @@ pub(super) fn about(agent: &mut Agent, request: Request, ctx: &mut Context<Agent
         tasks.map(|task| {
             let state = task.state.to_string();
             json!([
-                task.name,
+                shown_task(client, &framework.info, task).name,
                 state.trim_start_matches("TASK_").to_lowercase(),
                 framework.info.name,
                 task.resources.to_string(),

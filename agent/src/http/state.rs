@@ -193,7 +193,8 @@ fn describe(info: &ExecutorInfo, used: &Resources, role: &Role) -> Value {
 }
 
 fn task(task: &Task, (client, framework): Viewed<'_>) -> Value {
-    let public = mesos_api::Task::from(&*shown_task(client, framework, task));
+    let task = &*shown_task(client, framework, task);
+    let public = mesos_api::Task::from(task);
     let executor_id = task.executor_id.as_ref();
     let mut page = json!({
         "id": task.task_id,

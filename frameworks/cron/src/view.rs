@@ -1,5 +1,6 @@
 //! Jobs as clients see them.
 
+use api::authority::without_cron_arguments;
 use jobs::ids::JobId;
 use sdk::server::FrameworkHandle;
 use sdk::{Calls, HIDDEN};
@@ -53,7 +54,14 @@ impl JobView {
         spec.task.env.clear();
         // URLs can contain passwords, and shells and interpreters repeat the command in their errors.
         spec.files.clear();
-        self.past.iter_mut().for_each(|past| past.stderr = None);
+        for past in &mut self.past {
+            past.stderr = None;
+            past.task_id.take_if(|id| without_cron_arguments(id.as_str()).is_some());
+        }
+        for run in &mut self.runs {
+            let short = without_cron_arguments(&run.task_id).map(str::len);
+            run.task_id.truncate(short.unwrap_or(usize::MAX));
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::access::{Grant, GrantChanges, Level, Mode, Permission, Rules};
 use api::agent;
+use api::authority::without_cron_arguments;
 use api::authority::{APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS, Requester};
 use api::scheduler;
 use libproc::prelude::*;
@@ -144,7 +145,7 @@ impl MasterProcess {
 
     /// Reads the state of the cluster as a client sees it.
     pub(crate) fn as_seen_by<T>(&mut self, viewer: &Requester, read: impl FnOnce(&Self) -> T) -> T {
-        if viewer.sees_all() {
+        if viewer.sees_all() && viewer.sees_all_commands() {
             return read(self);
         }
         let seen = self.cluster.seen_by(viewer);
@@ -171,6 +172,12 @@ impl MasterProcess {
         framework: &FrameworkId,
         task: &TaskId,
     ) -> bool {
+        if without_cron_arguments(task.as_str()).is_some()
+            && let Some(framework) = self.cluster.framework(framework)
+            && let Some(task) = framework.task(task)
+        {
+            return viewer.sees_task(&framework.info, task);
+        }
         let needs = needs::of_task(&self.cluster, &[Permission::ViewTasks], framework, task);
         let sees = |need: &Need| viewer.sees(need.permission, &need.object());
         needs.iter().all(sees)

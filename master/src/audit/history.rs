@@ -1,8 +1,10 @@
 //! The history of the cluster: changes of this master, and those that agents and schedulers report.
 
+use api::access::EVERYONE;
 use api::access::{Object, Permission};
 use api::audit::{Entry, Identity};
 use api::authority::Requester;
+use api::authority::{without_arguments, without_cron_arguments};
 use api::master::{GetChanges, HistoryEntry, ReportChanges};
 use libproc::prelude::*;
 use types::Role;
@@ -109,6 +111,20 @@ impl Handler<GetChanges> for MasterProcess {
     }
 }
 
+/// Returns an entry without the arguments in the name of its job, or in the id of its task.
+fn without_commands(entry: &Entry) -> Entry {
+    let mut entry = entry.clone();
+    if entry.action.ends_with("_job") || entry.action.ends_with("_task") {
+        for name in entry.label.iter_mut().chain([&mut entry.on]) {
+            let short = without_cron_arguments(name).map(str::to_owned);
+            if let Some(short) = short.or_else(|| without_arguments(name)) {
+                *name = short;
+            }
+        }
+    }
+    entry
+}
+
 impl MasterProcess {
     /// Returns the changes with higher numbers than this one, oldest first: those that a client has made, those in
     /// roles that it may see, and the loss and return of machines, which all roles share.
@@ -126,7 +142,14 @@ impl MasterProcess {
                 || MachineEvent::affects_tasks(entry)
                 || entry.role.as_ref().is_some_and(sees_role)
         });
-        let changes = changes.map(|(number, entry)| HistoryEntry { number, entry: entry.clone() });
+        let changes = changes.map(|(number, entry)| {
+            let is_whole =
+                is_own(entry) || viewer.sees_commands(entry.role.as_ref(), Some(EVERYONE));
+            HistoryEntry {
+                number,
+                entry: if is_whole { entry.clone() } else { without_commands(entry) },
+            }
+        });
         changes.collect()
     }
 

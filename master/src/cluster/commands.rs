@@ -10,7 +10,7 @@ use super::{ClusterState, Executor, Framework, History, TaskEntry};
 
 impl ClusterState {
     /// Returns the state without the command lines and variables that a client may not see.
-    pub(crate) fn with_commands_for(self, viewer: &Requester) -> ClusterState {
+    pub(super) fn with_commands_for(self, viewer: &Requester) -> ClusterState {
         if viewer.sees_all_commands() {
             return self;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::access::{Object, Permission};
 use api::agent::TaskOf;
-use api::authority::Requester;
+use api::authority::{Requester, without_cron_arguments};
 use small_code::{SortedMap, SortedSet};
 use types::{AgentId, ExecutorId, FrameworkId, OfferId, Task};
 
@@ -27,12 +27,23 @@ impl ClusterState {
         only
     }
 
-    /// Returns a copy without what a client may not see: frameworks, tasks, executors, offers and reservations. Agents
-    /// remain with their sums.
+    /// Returns a copy without what a client may not see: frameworks, tasks, executors, offers, reservations and
+    /// commands. Agents remain with their sums.
     pub(crate) fn seen_by(&self, viewer: &Requester) -> ClusterState {
-        if viewer.sees_all() {
-            return self.clone();
-        }
+        let is_whole =
+            viewer.sees_all() && (viewer.sees_all_commands() || !self.has_ids_with_arguments());
+        let seen = if is_whole { self.clone() } else { self.without_hidden(viewer) };
+        seen.with_commands_for(viewer)
+    }
+
+    fn has_ids_with_arguments(&self) -> bool {
+        let frameworks = self.frameworks.values().chain(self.completed.iter());
+        let mut tasks = frameworks
+            .flat_map(|it| it.tasks().chain(it.unreachable.iter()).chain(it.completed.iter()));
+        tasks.any(|entry| without_cron_arguments(entry.task.task_id.as_str()).is_some())
+    }
+
+    fn without_hidden(&self, viewer: &Requester) -> ClusterState {
         let mut seen = self.with_frameworks(viewer, |framework| framework.seen_by(viewer));
         for agent in self.agents.values() {
             let known = self.known_part(agent, &seen);
@@ -54,6 +65,9 @@ impl ClusterState {
     /// Returns a copy with all agents, but only the frameworks and offers that a client may see. The frameworks have no
     /// tasks and executors. This takes much less time than [`seen_by`](Self::seen_by).
     pub(crate) fn outline_for(&self, viewer: &Requester) -> ClusterState {
+        if viewer.sees_all() {
+            return self.clone();
+        }
         self.with_frameworks(viewer, |framework| {
             let seen = framework.in_visible_roles(viewer)?;
             Some(Framework {
@@ -192,6 +206,9 @@ impl Framework {
         // Most tasks have the same role and user, and checking the rules takes long.
         let checked: RefCell<SortedMap<_, bool>> = RefCell::default();
         move |task: &Task| {
+            if without_cron_arguments(task.task_id.as_str()).is_some() {
+                return viewer.sees_task(&self.info, task);
+            }
             if sees_all {
                 return true;
             }

@@ -59,7 +59,6 @@ impl ClientSnapshot {
     pub(crate) fn visible(self) -> Snapshot {
         let viewer = self.viewer.clone();
         let mut seen = self.reduced(ClusterState::seen_by);
-        seen.cluster = seen.cluster.with_commands_for(&viewer);
         for (id, record) in seen.recovered.clone().iter() {
             if let Some(resources) = viewer.without_hidden(&record.info.resources)
                 && let Some(record) = seen.recovered.get_mut(id)
@@ -78,7 +77,7 @@ impl ClientSnapshot {
 
     fn reduced(self, reduce: fn(&ClusterState, &Requester) -> ClusterState) -> Snapshot {
         let ClientSnapshot { whole, viewer } = self;
-        if viewer.sees_all() {
+        if viewer.sees_all() && viewer.sees_all_commands() {
             return whole;
         }
         let sees = |permission, role: &Role| viewer.sees(permission, &Object::of(role));

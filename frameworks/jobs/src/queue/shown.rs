@@ -1,5 +1,6 @@
 //! Jobs and applications as a client gets them: without the command lines and variables that it may not see.
 
+use api::authority::without_arguments;
 use libproc::security::LocalUser;
 use sdk::{Calls, Command, HIDDEN};
 
@@ -20,7 +21,8 @@ impl Queue {
         if calls.client_sees_commands(spec.role.as_ref(), self.user_of(job.id)) {
             return job;
         }
-        spec.name = Some(spec.public_name());
+        let name = spec.public_name();
+        spec.name = Some(without_arguments(&name).unwrap_or(name));
         spec.command = Command::Shell(HIDDEN.to_owned());
         spec.task.env.clear();
         // URLs can contain passwords, and shells and interpreters repeat the command in their errors.

@@ -1,5 +1,6 @@
 //! Reports the jobs that have failed recently.
 
+use api::authority::without_arguments;
 use api::work::{Failure, WorkStatus, kind, state};
 use small_code::SortedSet;
 
@@ -42,7 +43,11 @@ fn status(job: &Job) -> Option<WorkStatus> {
     };
     let text = sdk::with_last_line(last.reason.as_deref(), last.stderr.as_deref());
     let mut status = WorkStatus::new(kind::JOB, job.id.to_string(), state);
-    status.name.clone_from(&job.spec.name);
+    // The master shows the report to all clients of the role. Earlier releases have named some jobs after their commands.
+    status.name = job.spec.name.as_ref().map(|name| {
+        let is_command = job.spec.command.line().contains(name.as_str());
+        without_arguments(name).filter(|_| is_command).unwrap_or_else(|| name.clone())
+    });
     status.role.clone_from(&job.spec.role);
     status.wanted = job.runs.len() as u64;
     status.ready = status.wanted - u64::from(job.failed);

@@ -14,6 +14,7 @@ use crate::scheduler::Scheduling;
 use crate::session::{Attending, Sessioning};
 
 pub use requester::{HIDDEN, NotAllowed, Requester, Rights, SeveralRoles, UserRule, owner_of};
+pub use requester::{without_arguments, without_cron_arguments};
 pub use users::{
     APPLIES_GRANT_CHANGES, APPLIES_RULES, CHECKS_CLIENTS, CLIENT, Grants, InvalidGrants,
 };

@@ -25,6 +25,7 @@ use crate::authentication::{Principal, Token};
 
 pub use decision::UserRule;
 pub use seeing::{HIDDEN, Rights, SeveralRoles, owner_of};
+pub use seeing::{without_arguments, without_cron_arguments};
 
 /// An identified caller, with the grants, ACLs and `--allow-users` that apply to it. There is one for each request,
 /// and [`authorize`](Requester::authorize) decides what it may do. The default may do nothing.

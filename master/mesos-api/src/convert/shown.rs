@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use api::authority::{HIDDEN, Requester, owner_of};
+use api::authority::{HIDDEN, Requester, owner_of, without_arguments};
 use types::{CommandInfo, ExecutorInfo, FrameworkInfo, Opaque, Role, Task};
 
 use super::executor::ExecutorRest;
@@ -20,13 +20,14 @@ pub fn shown_task<'t>(
     task: &'t Task,
 ) -> Cow<'t, Task> {
     let user = task.user.as_deref().unwrap_or(owner_of(framework));
+    let (name, opaque) = (without_arguments(&task.name), without_commands(&task.opaque));
     // Most tasks have no commands in their records, and checking the rules takes long.
-    match without_commands(&task.opaque) {
-        Some(opaque) if !client.sees_commands(Some(&task.role), Some(user)) => {
-            Cow::Owned(Task { opaque, ..task.clone() })
-        }
-        Some(_) | None => Cow::Borrowed(task),
+    if name.is_none() && opaque.is_none() || client.sees_commands(Some(&task.role), Some(user)) {
+        return Cow::Borrowed(task);
     }
+    let task = task.clone();
+    let (name, opaque) = (name.unwrap_or(task.name), opaque.unwrap_or(task.opaque));
+    Cow::Owned(Task { name, opaque, ..task })
 }
 
 /// Returns an executor with this role for a client. The result is borrowed if nothing is hidden.
@@ -36,7 +37,9 @@ pub fn shown_executor<'e>(
     (info, role): (&'e ExecutorInfo, &Role),
 ) -> Cow<'e, ExecutorInfo> {
     let user = info.command.as_ref().and_then(|command| command.user.as_deref());
-    let is_plain = info.command.is_none() && info.data.is_empty() && info.opaque.is_empty();
+    let name = without_arguments(&info.name);
+    let is_plain =
+        name.is_none() && info.command.is_none() && info.data.is_empty() && info.opaque.is_empty();
     if is_plain || client.sees_commands(Some(role), user.or(Some(owner_of(framework)))) {
         return Cow::Borrowed(info);
     }
@@ -45,6 +48,7 @@ pub fn shown_executor<'e>(
     let hidden = CommandInfo { user: user.map(str::to_owned), ..CommandInfo::shell(HIDDEN) };
     Cow::Owned(ExecutorInfo {
         command: info.command.is_some().then_some(hidden),
+        name: name.unwrap_or_else(|| info.name.clone()),
         data: Vec::new(),
         opaque: to_opaque(&rest).unwrap_or_default(),
         ..info.clone()
@@ -95,7 +99,7 @@ mod tests {
         let container =
             json!({"type": "DOCKER", "docker": {"image": "db:1", "parameters": parameters}});
         let task = json!({
-            "name": "t", "task_id": {"value": "t"}, "agent_id": {"value": "S1"}, "resources": [],
+            "name": "t zebra", "task_id": {"value": "t"}, "agent_id": {"value": "S1"}, "resources": [],
             "executor": {"executor_id": {"value": "e"}, "command": command, "container": container, "data": "AAAA"},
             "container": container,
             "health_check": {"type": "COMMAND", "command": command},
@@ -114,7 +118,7 @@ mod tests {
         let stranger = Requester::default();
         let task = shown_task(&stranger, &framework, &task);
         let executor = shown_executor(&stranger, &framework, of);
-        assert!(executor.data.is_empty());
+        assert!(executor.data.is_empty() && task.name == "t…");
         for text in [
             String::from_utf8_lossy(task.opaque.as_bytes()).into_owned(),
             crate::ExecutorInfo::from(&*executor).to_value().to_string(),

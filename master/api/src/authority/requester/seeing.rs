@@ -14,6 +14,21 @@ use crate::authority::users::ANY;
 /// no working command equals it.
 pub const HIDDEN: &str = "<hidden>";
 
+/// Returns the name of a task or a job for a client that may not see its command. `None`: the name is shown whole.
+///
+/// Frameworks often use the beginning of the command as the name, as all did up to 0.1.8. So the name ends before its
+/// first argument, and before the value of a variable.
+pub fn without_arguments(name: &str) -> Option<String> {
+    let end = name.find(|c: char| c.is_whitespace() || c == '=')?;
+    Some(format!("{}…", &name[..end]))
+}
+
+/// Returns the id of a task of Chronos, or of `cron` up to 0.1.8, without its arguments. `None`: it has none.
+pub fn without_cron_arguments(id: &str) -> Option<&str> {
+    let arguments = id.strip_prefix("ct:")?.splitn(4, ':').nth(3).filter(|it| !it.is_empty())?;
+    id.strip_suffix(arguments)
+}
+
 /// What a client may do, as the master tells it. Commands derive their defaults from it, and the console its buttons.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rights {
@@ -204,6 +219,12 @@ impl Requester {
     pub fn sees_task(&self, framework: &FrameworkInfo, task: &Task) -> bool {
         let user = task.user.as_deref().unwrap_or(owner_of(framework));
         self.sees_in(Permission::ViewTasks, &task.role, Some(user))
+            && self.sees_id(task.task_id.as_str(), &task.role, user)
+    }
+
+    /// Returns false if the id of a task or an executor has arguments that the caller may not see.
+    fn sees_id(&self, id: &str, role: &Role, user: &str) -> bool {
+        without_cron_arguments(id).is_none() || self.sees_commands(Some(role), Some(user))
     }
 
     /// Returns whether the caller may see an executor with this role, or its container. `permission`: that to view
@@ -216,7 +237,9 @@ impl Requester {
     ) -> bool {
         let command = info.command.as_ref();
         let user = command.and_then(|command| command.user.as_deref());
-        self.sees_in(permission, role, user.or(Some(owner_of(framework))))
+        let user = user.unwrap_or(owner_of(framework));
+        self.sees_in(permission, role, Some(user))
+            && self.sees_id(info.executor_id.as_str(), role, user)
     }
 
     /// Returns resources without the reservations and volumes that the caller may not see. `None`: it sees all.
@@ -228,5 +251,19 @@ impl Requester {
         let hidden: Vec<Resource> = resources.iter().filter(is_hidden).cloned().collect();
         let hidden = Resources::try_from(hidden).ok().filter(|it| !it.is_empty())?;
         Some(resources - &hidden + &hidden.as_configured().without_reservations())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_ids_end_before_their_arguments() {
+        let names = ["PW=zebra psql", "mysql -pzebra", "echo\tzebra", "web.1"];
+        let expected = [Some("PW…"), Some("mysql…"), Some("echo…"), None];
+        assert_eq!(names.map(without_arguments), expected.map(|it| it.map(str::to_owned)));
+        let ids = ["ct:1:0:backup:--key a:b", "ct:1:0:backup:", "job-1:2:3:4:5"];
+        assert_eq!(ids.map(without_cron_arguments), [Some("ct:1:0:backup:"), None, None]);
     }
 }
