@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::containerizer::{
-    Capabilities, Containerizer, Isolation, Linux, LinuxOptions, Posix, Subnet, Unavailable, remedy,
+    Capabilities, Containerizer, Isolation, Linux, LinuxOptions, Posix, Subnet, remedy,
 };
 use anyhow::Result;
 use clap::{ArgAction, Args, ValueEnum};
@@ -119,7 +119,7 @@ impl ContainerFlags {
     ) -> Result<(Arc<dyn Containerizer>, Option<Duration>)> {
         let isolated = Isolated::by(self.containerizer, self.isolation.as_ref());
         let isolation = self.isolation.unwrap_or_default();
-        let limited = matches!(isolated, Isolated::All | Isolated::AllIfSupported);
+        let limited = isolated == Isolated::All;
         let watch = self
             .enforce_container_disk_quota
             .unwrap_or(limited && isolation.measures_disk())
@@ -163,9 +163,15 @@ impl ContainerFlags {
                 }
                 Ok((Arc::new(linux), watch))
             }
-            Err(error) if isolated == Isolated::All => Err(error.into()),
+            Err(error) if isolated == Isolated::All => Err(anyhow::Error::new(error).context(
+                "cannot isolate tasks: to run them without isolation, use --containerizer=posix",
+            )),
             Err(error) => {
-                report_unsupported(&error, on_request);
+                tracing::info!(
+                    "containerizer: posix, without images, volumes and limits, because {}. To support them: {}",
+                    Chain(&error),
+                    remedy()
+                );
                 Ok((Arc::new(Posix), watch))
             }
         }
@@ -178,7 +184,6 @@ enum Isolated {
     None,
     /// Tasks that request images, volumes or limits, if this machine supports it.
     OnRequest,
-    AllIfSupported,
     All,
 }
 
@@ -188,26 +193,10 @@ impl Isolated {
             (Some(Kind::Linux), _) => Isolated::All,
             (Some(Kind::Posix), _) => Isolated::None,
             // Options written for Apache Mesos name the isolators, but not the containerizer.
-            (None, Some(isolation)) if isolation.needs_linux() => Isolated::AllIfSupported,
+            (None, Some(isolation)) if isolation.needs_linux() => Isolated::All,
             (None, Some(_)) => Isolated::None,
             (None, None) => Isolated::OnRequest,
         }
-    }
-}
-
-fn report_unsupported(error: &Unavailable, on_request: bool) {
-    let why = Chain(error);
-    match on_request {
-        true => tracing::info!(
-            "containerizer: posix, without images, volumes and limits, because {why}. To support \
-             them: {}",
-            remedy()
-        ),
-        false => tracing::warn!(
-            error = %why,
-            "TASKS ARE NOT ISOLATED as requested by --isolation, because this machine does not \
-             support it. With --containerizer=linux, the agent refuses to start instead"
-        ),
     }
 }
 
@@ -231,7 +220,7 @@ mod tests {
         };
         assert_eq!(Isolated::by(None, None), Isolated::OnRequest);
         assert_eq!(Isolated::by(Some(Kind::Posix), None), Isolated::None);
-        assert_eq!(by(None, "cgroups/mem"), Isolated::AllIfSupported);
+        assert_eq!(by(None, "cgroups/mem"), Isolated::All);
         assert_eq!(by(None, "posix/cpu,posix/mem"), Isolated::None);
         assert_eq!(by(Some(Kind::Linux), "posix/cpu"), Isolated::All);
     }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use sdk::Command;
 
 use crate::task_flags::TaskFlags;
-use crate::{command_words, exit, hints, output};
+use crate::{command_words, exit, hints};
 
 /// Name of tasks that run a script.
 pub(crate) const NAME: &str = "script";
@@ -74,7 +74,7 @@ pub(crate) fn from_stdin() -> Result<String> {
 /// Like [`from_stdin`]. `None`: standard input is a terminal, or empty.
 ///
 /// # Errors
-/// Fails if the script cannot be read, or is too long.
+/// Fails if the script cannot be read, is too long, or has options for another scheduler.
 pub(crate) fn piped() -> Result<Option<String>> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
@@ -86,10 +86,11 @@ pub(crate) fn piped() -> Result<Option<String>> {
         exit::error(exit::USAGE, text)
     })?;
     if let Some(directive) = directive(&script) {
-        output::note(&format!(
-            "tepui: lines that begin with {directive} have no effect: write options on the command line, such as --cpus=4 \
-             --mem=2GB"
-        ));
+        let text = format!(
+            "lines that begin with {directive} would have no effect: write their options on the command line, such as \
+             --cpus=4 --mem=2GB, and pass the script without them, as in `grep -v '^{directive}' script.sh | tepui …`"
+        );
+        return Err(exit::error(exit::USAGE, text));
     }
     let has_text = !script.trim().is_empty();
     Ok(has_text.then(|| line(&script)))
