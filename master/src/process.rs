@@ -453,6 +453,7 @@ impl Handler<Exited> for MasterProcess {
         }
         if let Some(id) = self.cluster.framework_at(&upid).map(|f| f.id.clone()) {
             self.framework_disconnected(&id, ctx);
+            self.end_with_process(id, &upid, &reason, ctx);
         }
         self.debug_check_invariants();
     }

@@ -16,6 +16,8 @@ use crate::member::{Protection, Settings};
 
 /// Last part of the id of the app that runs the replicas.
 pub const STORE: &str = "store";
+/// Group with a record for each program that was removed without its data.
+pub const REMOVED: &str = "/tepui-removed";
 /// Directory of a replica's volume, relative to its sandbox.
 pub const DATA: &str = "data";
 

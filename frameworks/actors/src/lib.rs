@@ -64,6 +64,7 @@ mod losses;
 #[doc(hidden)]
 pub mod member;
 mod operator_service;
+mod orphans;
 mod os_thread;
 mod output;
 mod overseer;

@@ -20,6 +20,12 @@ impl OsThread {
         parse_id(id).map(OsThread)
     }
 
+    /// Makes its children end if this program is killed.
+    pub(crate) fn guarded(self) -> OsThread {
+        crate::orphans::watch(self.0);
+        self
+    }
+
     /// Leaves the CPUs to all other threads. Only root could undo this.
     pub(crate) fn lower_priority(self) {
         let _ = setpriority_process(Some(self.0), NICEST); // the thread may have ended
@@ -39,18 +45,18 @@ impl OsThread {
     }
 }
 
-fn parse_id(text: &str) -> Option<Pid> {
+pub(crate) fn parse_id(text: &str) -> Option<Pid> {
     Pid::from_raw(text.parse().ok()?)
 }
 
 /// Returns the children of the thread with this directory in `/proc`.
-fn children_of(thread: &Path) -> Vec<Pid> {
+pub(crate) fn children_of(thread: &Path) -> Vec<Pid> {
     let ids = fs::read_to_string(thread.join("children")).unwrap_or_default();
     ids.split_whitespace().filter_map(parse_id).collect()
 }
 
 /// Kills a process and its descendants. Returns false if it has ended, or belongs to another user.
-fn kill_tree(process: Pid) -> bool {
+pub(crate) fn kill_tree(process: Pid) -> bool {
     // A suspended process does not replace the children that are killed.
     if kill_process(process, Signal::STOP).is_err() {
         return false;

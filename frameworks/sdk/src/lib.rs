@@ -186,6 +186,7 @@ pub use needed_uploads::NeededUploads;
 pub use order::in_order;
 pub use pool::OfferPool;
 pub use post_mortem::{FailedTask, last_line, reason, with_last_line};
+pub use prepare::without_successor;
 pub use process::SchedulerProcess;
 pub use published_port::{BRIDGE, BadPort, PublishedPort};
 pub use publishing::NotPublished;

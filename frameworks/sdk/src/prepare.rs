@@ -28,8 +28,7 @@ use crate::security::SecurityFiles;
 use crate::server::Standby;
 use crate::start::Starting;
 
-/// How long tasks continue without a framework that nobody can replace. The framework itself may be disconnected for
-/// some time.
+/// How long tasks continue while a framework that nobody can replace is disconnected.
 const WITHOUT_SUCCESSOR: Duration = Duration::from_secs(60 * 60);
 /// Time limit for finding out whether a master rejects the credentials.
 const DIAGNOSIS: Duration = Duration::from_secs(1);
@@ -105,8 +104,8 @@ async fn reach(info: FrameworkInfo, options: Options) -> Result<Reached> {
             (master.id, address)
         }
     };
+    let info = with_failover(info, &options);
     let info = FrameworkInfo {
-        failover_timeout: failover_timeout(&info, &options),
         // For a client with a token, the user of this machine has no meaning in the cluster.
         user: info.user.or_else(|| submitter().filter(|_| options.with_token.is_none())),
         hostname: info.hostname.or_else(hostname),
@@ -245,15 +244,23 @@ async fn lead_unless_foreign(
     Ok(candidacy)
 }
 
-/// Returns how long tasks continue without the framework.
-fn failover_timeout(info: &FrameworkInfo, options: &Options) -> Duration {
+/// Sets how long tasks continue without the framework.
+fn with_failover(info: FrameworkInfo, options: &Options) -> FrameworkInfo {
     let is_default = info.failover_timeout == DEFAULT_FAILOVER_TIMEOUT;
     let is_resumable = info.id.is_some() || !matches!(options.kept_in, KeptIn::Memory);
     match options.failover {
-        Some(set) => set,
-        None if is_default && !is_resumable => WITHOUT_SUCCESSOR,
-        None => info.failover_timeout,
+        Some(failover_timeout) => FrameworkInfo { failover_timeout, ..info },
+        None if is_default && !is_resumable => without_successor(info, WITHOUT_SUCCESSOR),
+        None => info,
     }
+}
+
+/// Makes the tasks of a framework end with its process, or after it was disconnected for `timeout`.
+#[doc(hidden)]
+#[must_use]
+pub fn without_successor(info: FrameworkInfo, timeout: Duration) -> FrameworkInfo {
+    let labels = info.labels.with(api::work::WITHOUT_SUCCESSOR_LABEL, "1");
+    FrameworkInfo { labels, failover_timeout: timeout, ..info }
 }
 
 fn hostname() -> Option<String> {
@@ -271,6 +278,9 @@ async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
 /// Starts a node at an address that the master can reach.
 async fn bind(options: &Options, master: SocketAddr, security: Security) -> Result<Node> {
     let mut builder = Node::builder().workers(1).local_users();
+    if options.served_on.is_some() {
+        builder = builder.shed_load();
+    }
     let address = match &options.bind {
         Some(address) => address.clone(),
         None => {
@@ -343,19 +353,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_that_nobody_can_take_over_end_after_an_hour() {
-        let timeout =
-            |info: &FrameworkInfo, options: &Options| failover_timeout(info, options).as_secs();
+    fn only_tasks_that_nobody_can_take_over_end_with_their_process() {
+        let failover = |info: &FrameworkInfo, options: &Options| {
+            let info = with_failover(info.clone(), options);
+            (info.failover_timeout.as_secs(), !info.labels.is_empty())
+        };
         let (info, options) = (FrameworkInfo::new("f"), Options::default());
-        assert_eq!(timeout(&info, &options), 3_600);
+        assert_eq!(failover(&info, &options), (3_600, true));
         let kept = options.clone().kept_in(KeptIn::File("f.state".into()));
-        assert_eq!(timeout(&info, &kept), 7 * 24 * 3_600);
+        assert_eq!(failover(&info, &kept), (7 * 24 * 3_600, false));
         let set = options.clone().failover(Duration::from_secs(5));
-        assert_eq!(timeout(&info, &set), 5);
+        assert_eq!(failover(&info, &set), (5, false));
         let returning = FrameworkInfo { id: types::FrameworkId::new("id").ok(), ..info.clone() };
-        assert_eq!(timeout(&returning, &options), 7 * 24 * 3_600);
+        assert_eq!(failover(&returning, &options), (7 * 24 * 3_600, false));
         let own = FrameworkInfo { failover_timeout: Duration::from_secs(60), ..info };
-        assert_eq!(timeout(&own, &options), 60);
+        assert_eq!(failover(&own, &options), (60, false));
     }
 
     #[test]

@@ -381,8 +381,8 @@ impl Options {
     }
 
     /// Sets how long tasks continue without the framework. Default: `failover_timeout` of its `FrameworkInfo`, a week.
-    /// If the framework has neither a [state](Options::kept_in) nor an id, nobody can take over its tasks, and they end
-    /// after an hour.
+    /// If the framework has neither a [state](Options::kept_in) nor an id, nobody can take over its tasks, so they end
+    /// with its process, or an hour after its link was cut.
     #[must_use]
     pub fn failover(mut self, timeout: Duration) -> Options {
         self.failover = Some(timeout);

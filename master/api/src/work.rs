@@ -20,6 +20,8 @@ pub const FORWARDED_PAGES: &str = "/tepui-forwarded";
 /// Label of the schedulers that `tepui schedulers` runs. In their cluster, each role with a grant to run tasks gets its
 /// own.
 pub const SUPERVISED_LABEL: &str = "tepui.supervised";
+/// Label of a framework whose tasks nobody can take over. The master removes it as soon as its process has ended.
+pub const WITHOUT_SUCCESSOR_LABEL: &str = "tepui.without-successor";
 /// Maximum number of entries in a [`WorkReport`].
 pub const WORK_MAX: usize = 1_000;
 /// Time without a failure after which work counts as stable again, in milliseconds.

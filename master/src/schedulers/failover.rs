@@ -6,6 +6,8 @@ use allocator::Command;
 use api::agent::ShutdownFramework;
 use api::master::FrameworkState;
 use api::scheduler::{self, RejectionCause};
+use api::work::WITHOUT_SUCCESSOR_LABEL;
+use libproc::ExitReason;
 use libproc::env::unix_ms;
 use libproc::prelude::*;
 use types::{FrameworkId, Reason, TaskState, TaskStatus};
@@ -14,6 +16,10 @@ use crate::audit::Change;
 use crate::process::MasterProcess;
 use crate::registry::Operation;
 use crate::tasks::status::Word;
+
+/// Time after which the master checks whether a disconnected scheduler has ended. One that runs has usually subscribed
+/// again by then.
+const DEPARTURE: Duration = Duration::from_secs(1);
 
 /// Whether a removed framework gets a message.
 pub(crate) enum Farewell {
@@ -42,6 +48,36 @@ impl MasterProcess {
         self.allocator_client.send(Command::DeactivateFramework(id.clone()));
         self.remember_framework(id);
         self.await_framework(id, timeout, ctx);
+    }
+
+    /// Removes a disconnected framework that nobody can take over, if its scheduler has crashed. One that has stopped
+    /// has chosen to leave its tasks running.
+    pub(crate) fn end_with_process(
+        &mut self,
+        id: FrameworkId,
+        scheduler: &Upid,
+        reason: &ExitReason,
+        ctx: &mut Context<Self>,
+    ) {
+        let Some(framework) = self.cluster.framework(&id) else { return };
+        if framework.info.labels.get(WITHOUT_SUCCESSOR_LABEL).is_none() {
+            return;
+        }
+        match reason {
+            ExitReason::Panicked(_) => self.remove_framework(&id, Farewell::Silent, ctx),
+            ExitReason::Disconnected => {
+                let session = framework.session;
+                let has_ended = ctx.node().daemon().has_ended(scheduler.address(), DEPARTURE);
+                ctx.defer(has_ended, move |this, has_ended, ctx| {
+                    let framework = this.cluster.framework(&id);
+                    if has_ended && framework.is_some_and(|it| it.session == session) {
+                        tracing::info!(framework = %id, "process of the framework has ended");
+                        this.remove_framework(&id, Farewell::Silent, ctx);
+                    }
+                });
+            }
+            _ => {}
+        }
     }
 
     /// Disconnects the scheduler of a framework, and tells it why.

@@ -71,7 +71,8 @@ impl Workers {
         if thread != COMMON {
             let shared = os_thread.clone();
             worker.run(move |worker, _| {
-                worker.os_thread = OsThread::current().map(|own| *shared.get_or_init(|| own));
+                worker.os_thread =
+                    OsThread::current().map(|own| *shared.get_or_init(|| own.guarded()));
             });
         }
         self.by_thread.insert(thread, (worker, os_thread));

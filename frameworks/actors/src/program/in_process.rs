@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::fleet::{Fleet, Limits};
 use crate::host::Host;
 use crate::kinds::Kinds;
+use crate::orphans::Guarded;
 use crate::overseer::Overseer;
 use crate::protocol::OVERSEER;
 
@@ -27,6 +28,7 @@ impl Program {
         main: impl AsyncFnOnce(Cluster) -> Result,
     ) -> Result {
         self.inputs.check()?;
+        let _guarded = Guarded::begin();
         let Program { app, mut kinds, limits, call_queue, .. } = self;
         let main = async move |(cluster, host): (Cluster, Local<Host>)| {
             cluster.calls.set_limit(call_queue);

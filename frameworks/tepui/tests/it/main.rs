@@ -29,6 +29,7 @@ mod masters;
 mod monitoring;
 mod mpi;
 mod named_volumes;
+mod owners;
 mod postgres;
 mod printed;
 mod problems;

@@ -137,7 +137,7 @@ fn is_in_executable() -> io::Result<bool> {
 }
 
 /// Returns true if this program can start guards.
-pub(super) fn is_available() -> bool {
+pub fn is_available() -> bool {
     static IS_AVAILABLE: LazyLock<bool> = LazyLock::new(|| {
         !is_setuid() && (cfg!(not(target_os = "linux")) || is_in_executable().unwrap_or(false))
     });
