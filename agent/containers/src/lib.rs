@@ -49,6 +49,7 @@ pub use mapped_ids::{MappedIds, MappedNamespace};
 pub use mounts::{SANDBOX, is_filled, make_directory_below, mark_unfilled, name_team_id};
 pub use networks::SocketServer;
 pub use output::{LOG_START, OUTPUT_TIMES, OutputCopies, OutputLog, OutputPiece, OutputPipes};
+pub use output::{has_lost_output, reader_of, set_reader};
 pub use privileges::{Capabilities, Privileges};
 pub use room::Room;
 pub use signals::{signal_group, signal_number, was_sent_to_all};

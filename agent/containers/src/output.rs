@@ -1,10 +1,11 @@
 //! Pipes between a program and its log files.
 //!
-//! The process that has started the program appends their content to the files. It survives the agent, and never waits
-//! for a reader. With pipes, output gets its times, and a program that opens `/dev/stdout` again does not truncate its
+//! The process that has started the program appends their content to the files. It survives the agent, and only waits
+//! for a [marked reader](reader). With pipes, output gets its times, and a program that opens `/dev/stdout` again does not truncate its
 //! log.
 
 mod log;
+mod reader;
 
 use std::{
     fs::{self, File, Permissions},
@@ -34,11 +35,14 @@ use rustix::{
 };
 
 use self::log::path_of;
-pub use self::log::{LOG_START, OUTPUT_TIMES, OutputLog, OutputPiece};
+pub use self::log::{LOG_START, OUTPUT_TIMES, OutputLog, OutputPiece, has_lost_output};
+pub use self::reader::{reader_of, set_reader};
 use crate::ProcessPlacement;
 
 /// Maximum time to wait for the output of background processes after a program has ended.
 const REST_MAX: Duration = Duration::from_millis(100);
+/// Interval at which the position of a slow reader is checked.
+const READER_POLL: Duration = Duration::from_millis(10);
 /// Size of the buffer in bytes: that of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
 /// Number of reads that empty the largest pipe that a program can request, of 1 MiB.
@@ -107,8 +111,16 @@ impl OutputPipes {
 
     /// Copies output until `event` is readable.
     pub fn copy_until(&mut self, event: impl AsFd) {
-        while !self.wait(Some(event.as_fd()), None) {
-            self.copy_once();
+        loop {
+            let held = Vec::from_iter(self.open.extract_if(.., |(_, log)| log.is_ahead()));
+            let is_over = self.wait(Some(event.as_fd()), (!held.is_empty()).then_some(READER_POLL));
+            if !is_over {
+                self.copy_once();
+            }
+            self.open.extend(held);
+            if is_over {
+                return;
+            }
         }
     }
 

@@ -145,7 +145,7 @@ async fn run_start(start: Start, environment: BTreeMap<String, String>) -> io::R
 /// machine.
 pub(crate) async fn bind_near(agent: SocketAddr, security: Security) -> io::Result<Node> {
     let near = SocketAddr::new(agent.ip(), 0);
-    let builder = Node::builder().workers(1).security(security).local_users();
+    let builder = Node::builder().workers(1).security(security).local_users().shed_load();
     match builder.clone().bind(&near.to_string()).await {
         Ok(node) => Ok(node),
         Err(_) => {

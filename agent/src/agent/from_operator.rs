@@ -19,6 +19,8 @@ use crate::agent_state::Phase;
 use crate::audit::file_access;
 use crate::sandbox::{EntryKind, LogChunk, Sandbox, SandboxError};
 
+const LOST_OUTPUT: &str = "some output could not be written to it: free space on the agent's disk, and run the task again";
+
 impl Agent {
     /// Returns the sandbox of a task, the path of its files in it, and whether the task has ended.
     pub(crate) fn sandbox_of(&self, of: &TaskOf) -> Result<((Sandbox, PathBuf), bool), FileError> {
@@ -105,7 +107,7 @@ impl Agent {
         ctx: &mut Context<Self>,
         then: impl FnOnce(Result<Chunk, FileError>) + Send + 'static,
     ) {
-        let ReadFile { framework_id, task_id, path, offset, length } = message;
+        let ReadFile { framework_id, task_id, path, offset, length, holds } = message;
         // Checked before reading: if the task has ended by now, nothing more will be written.
         let of = TaskOf::new(&framework_id, &task_id);
         let found = self.open_sandbox("read_file", (&of, &path), ctx);
@@ -116,20 +118,24 @@ impl Agent {
         let printed = PRINTED.contains(&path.as_str());
         let path = below.join(relative(&path));
         let length = length.min(READ_MAX) as usize;
-        let read = move || match printed {
-            true => sandbox.read_log(&path, offset, length),
-            false => sandbox.read(&path, offset, length).map(|chunk| LogChunk {
-                data: chunk.data,
-                offset,
-                size: chunk.size,
-            }),
+        let read = move || {
+            if !printed {
+                let chunk = sandbox.read(&path, offset, length).map_err(|error| why_not(&error))?;
+                return Ok(Chunk { data: chunk.data, offset, size: chunk.size, ended });
+            }
+            if holds {
+                sandbox.hold_log(&path, offset);
+            }
+            let chunk = sandbox.read_log(&path, offset, length).map_err(|error| why_not(&error))?;
+            let LogChunk { data, offset, size } = chunk;
+            // The reader gets what is there first.
+            if ended && length > 0 && offset >= size && sandbox.has_lost_output(&path) {
+                return Err(FileError::Failed(LOST_OUTPUT.to_owned()));
+            }
+            Ok(Chunk { data, offset, size, ended })
         };
         ctx.defer(tokio::task::spawn_blocking(read), move |_, read, _| {
-            then(match read {
-                Ok(Ok(LogChunk { data, offset, size })) => Ok(Chunk { data, offset, size, ended }),
-                Ok(Err(error)) => Err(why_not(&error)),
-                Err(error) => Err(FileError::Failed(error.to_string())),
-            });
+            then(read.unwrap_or_else(|error| Err(FileError::Failed(error.to_string()))));
         });
     }
 }

@@ -22,6 +22,8 @@ use crate::sandbox::{LogLimits, Sandbox, SandboxError};
 const GLANCE: Duration = Duration::from_secs(1);
 /// Number of intervals after which all files are checked.
 const LOOK_EVERY: u32 = 10;
+/// Time for which a new log is not shortened, so that a reader can ask for all of it.
+const FIRST_READ: Duration = Duration::from_secs(3);
 /// Log files of tasks, which are rotated.
 pub(crate) const PRINTED: [&str; 3] = ["stdout", "stderr", containers::OUTPUT_TIMES];
 
@@ -68,7 +70,11 @@ impl Agent {
         let logs = self.logs();
         let cut = libproc::blocking(move || {
             for (sandbox, path) in &logs {
-                let Err(error) = Sandbox::at(sandbox).cut_log(path, limits) else {
+                let files = Sandbox::at(sandbox);
+                if files.is_new_log(path, FIRST_READ) {
+                    continue;
+                }
+                let Err(error) = files.cut_log(path, limits) else {
                     continue;
                 };
                 let path = sandbox.join(path).display().to_string();

@@ -17,6 +17,7 @@ use std::fs::File;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
 
 use containers::LOG_START as START;
 use nix::fcntl::OFlag;
@@ -100,6 +101,25 @@ impl Sandbox {
         let offset = offset.max(kept);
         let data = self.read(&path, offset - start, limit)?.data;
         Ok(LogChunk { data, offset, size })
+    }
+
+    /// Keeps a log from `offset` on for a reader, and makes the task wait for that reader. No effect if the log does not
+    /// exist.
+    pub(crate) fn hold_log(&self, path: &Path, offset: u64) {
+        if let Ok(file) = self.open_log(path, OFlag::O_RDONLY) {
+            containers::set_reader(&file, offset);
+        }
+    }
+
+    /// Returns true if some output could not be written to a log.
+    pub(crate) fn has_lost_output(&self, path: &Path) -> bool {
+        self.open_log(path, OFlag::O_RDONLY).is_ok_and(|file| containers::has_lost_output(&file))
+    }
+
+    /// Returns true if a log was created less than `age` ago.
+    pub(crate) fn is_new_log(&self, path: &Path, age: Duration) -> bool {
+        let created = |file: File| file.metadata().ok()?.created().ok()?.elapsed().ok();
+        self.open_log(path, OFlag::O_RDONLY).ok().and_then(created).is_some_and(|it| it < age)
     }
 
     /// Opens a log file that has no other hard links.

@@ -12,7 +12,8 @@ use crate::rig::{Rig, command, paused};
 
 async fn read(rig: &Rig, task: &str, path: &str) -> Result<Chunk, FileError> {
     let (framework_id, task_id) = (framework_id(), TaskId::new(task).unwrap());
-    let message = ReadFile { framework_id, task_id, path: path.into(), offset: 1, length: 3 };
+    let message =
+        ReadFile { framework_id, task_id, path: path.into(), offset: 1, length: 3, holds: false };
     rig.node.ask(&rig.agent, message).await.unwrap()
 }
 

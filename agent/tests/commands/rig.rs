@@ -49,7 +49,8 @@ impl Cluster {
     pub(crate) async fn read(&self, task: &str, path: &str) -> Result<Chunk, FileError> {
         let (framework_id, task_id) = (framework_id(), TaskId::new(task).unwrap());
         let path = path.to_owned();
-        let message = ReadFile { framework_id, task_id, path, offset: 0, length: 100 };
+        let message =
+            ReadFile { framework_id, task_id, path, offset: 0, length: 100, holds: false };
         self.node.ask(&self.agent, message).await.unwrap()
     }
 

@@ -155,6 +155,7 @@ fn ask(agent: SocketAddr, slowest: &Mutex<Duration>, over: &AtomicBool) -> anyho
                 path: String::new(),
                 offset: 0,
                 length: 0,
+                holds: false,
             };
             let since = Instant::now();
             let answered = node.ask(&agent, question).await;

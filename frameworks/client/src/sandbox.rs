@@ -30,6 +30,8 @@ pub struct Sandbox {
     pub framework_id: FrameworkId,
     /// The task that uses the sandbox.
     pub task_id: TaskId,
+    /// True if the agent keeps the output that follows each read for 30 s, and lets the task wait for this reader.
+    pub holds_output: bool,
 }
 
 impl ClusterClient {
@@ -40,7 +42,8 @@ impl ClusterClient {
         framework_id: FrameworkId,
         task_id: TaskId,
     ) -> Sandbox {
-        Sandbox { client: self.clone(), agent: pid_at(api::AGENT, agent), framework_id, task_id }
+        let agent = pid_at(api::AGENT, agent);
+        Sandbox { client: self.clone(), agent, framework_id, task_id, holds_output: false }
     }
 
     /// Returns the sandbox of a task that the master lists.
@@ -78,6 +81,7 @@ impl Sandbox {
             path: path.to_owned(),
             offset,
             length,
+            holds: self.holds_output,
         };
         Ok(self.ask(message).await??)
     }

@@ -34,10 +34,10 @@ pub(crate) async fn read(
 /// Fails like [`read`], or if the attempt is unknown.
 pub(crate) async fn read_attempt(
     handle: &FrameworkHandle<Queue>,
-    ReadAttempt { target, attempt, path, offset, length }: ReadAttempt,
+    ReadAttempt { target, attempt, path, offset, length, holds }: ReadAttempt,
 ) -> Result<(Chunk, Option<String>), String> {
     let (sandbox, reason) = sandbox(handle, target, Some(attempt)).await?;
-    Ok((sandbox.read(&path, offset, length).await.map_err(plain)?, reason))
+    Ok((sandbox.read_holding(&path, offset, length, holds).await.map_err(plain)?, reason))
 }
 
 /// Lists a directory of a run.

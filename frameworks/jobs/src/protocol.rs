@@ -33,8 +33,16 @@ protocol! {
             -> Result<Chunk, String>;
         /// Like `ReadOutput`, for one attempt of the run, from 0. Also returns the reason of that attempt, as in
         /// [`RunView`](crate::view::RunView). The queue knows its last 10,000 repeated attempts, until it restarts.
-        message ReadAttempt { target: Target, attempt: u32, path: String, offset: u64, length: u32 }
-            -> Result<(Chunk, Option<String>), String>;
+        message ReadAttempt {
+            target: Target,
+            attempt: u32,
+            path: String,
+            offset: u64,
+            length: u32,
+            /// See [`Sandbox::read_holding`](sdk::Sandbox::read_holding).
+            #[serde(default)]
+            holds: bool,
+        } -> Result<(Chunk, Option<String>), String>;
         /// Lists a directory of a run. An empty path is its working directory.
         message ListOutput { target: Target, path: String } -> Result<Vec<FileEntry>, String>;
         /// Returns all applications.

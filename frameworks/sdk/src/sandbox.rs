@@ -134,12 +134,28 @@ impl Sandbox {
     /// # Errors
     /// The agent does not answer, does not know the task, or cannot read the file.
     pub async fn read(&self, path: &str, offset: u64, length: u32) -> Result<Chunk, SandboxError> {
+        self.read_holding(path, offset, length, false).await
+    }
+
+    /// Like [`read`](Sandbox::read). With `holds`, the agent keeps the output from `offset` on for the next 30 s, and the
+    /// task waits if it gets far ahead.
+    ///
+    /// # Errors
+    /// As for `read`.
+    pub async fn read_holding(
+        &self,
+        path: &str,
+        offset: u64,
+        length: u32,
+        holds: bool,
+    ) -> Result<Chunk, SandboxError> {
         let message = ReadFile {
             framework_id: self.framework_id.clone(),
             task_id: self.task_id.clone(),
             path: path.to_owned(),
             offset,
             length: length.min(READ_MAX),
+            holds,
         };
         Ok(self.ask(message).await??)
     }

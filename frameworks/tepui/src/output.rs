@@ -1,6 +1,8 @@
 //! Output on stdout: text and JSON, with colours only on terminals. All text is escaped: only bytes of tasks and files
 //! are printed as they are.
 
+mod queue;
+
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +12,9 @@ use archives::{Access, OutputFile, Shown};
 use serde::Serialize;
 
 use crate::escaping;
+use crate::run::printer::Stream;
+use queue::write;
+pub(crate) use queue::{Queue, written};
 
 /// True while the last line of our stdout has no newline.
 static STDOUT_IS_OPEN: AtomicBool = AtomicBool::new(false);
@@ -28,7 +33,7 @@ pub(crate) fn check_no_gap() -> Result<()> {
     match HAS_GAP.load(Ordering::Relaxed) {
         true => Err(anyhow!(
             "a part of the output is missing: agents keep only the end of stdout and stderr, so let the task write \
-             large output to a file"
+             large output to a file, or ask only for its last lines"
         )),
         false => Ok(()),
     }
@@ -47,11 +52,6 @@ impl std::fmt::Display for OutputError {
 
 impl std::error::Error for OutputError {}
 
-fn write(mut to: impl Write, bytes: &[u8]) -> Result<(), OutputError> {
-    let written = to.write_all(bytes).and_then(|()| to.flush());
-    written.map_err(OutputError)
-}
-
 /// True if stdout is a terminal.
 pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal()
@@ -68,7 +68,7 @@ pub(crate) fn has_colours() -> bool {
 /// Fails if stdout is closed.
 pub(crate) fn line(text: &str) -> Result<()> {
     let text = escaping::lines(text, text.contains('\x1b') && has_colours());
-    write(io::stdout().lock(), format!("{text}\n").as_bytes())?;
+    write(Stream::Stdout, format!("{text}\n").as_bytes())?;
     STDOUT_IS_OPEN.store(false, Ordering::Relaxed);
     Ok(())
 }
@@ -92,14 +92,14 @@ pub(crate) fn heading(text: &str) -> Result<()> {
 ///
 /// Ends unfinished output first, also on a terminal that shows stdout and stderr.
 pub(crate) fn note(text: &str) {
-    let mut stderr = io::stderr().lock();
     let mut open = STDERR_IS_OPEN.swap(false, Ordering::Relaxed);
-    if STDOUT_IS_OPEN.load(Ordering::Relaxed) && is_terminal() && stderr.is_terminal() {
+    if STDOUT_IS_OPEN.load(Ordering::Relaxed) && is_terminal() && io::stderr().is_terminal() {
         STDOUT_IS_OPEN.store(false, Ordering::Relaxed);
         open = true;
     }
     let newline = if open { "\n" } else { "" };
-    let _ = writeln!(stderr, "{newline}{}", escaping::lines(text, false));
+    let _ =
+        write(Stream::Stderr, format!("{newline}{}\n", escaping::lines(text, false)).as_bytes());
 }
 
 /// Prints an error that does not end the command.
@@ -139,7 +139,7 @@ fn is_yes(answer: &str) -> bool {
 /// # Errors
 /// Fails if stdout is closed.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<()> {
-    write(io::stdout().lock(), bytes)?;
+    write(Stream::Stdout, bytes)?;
     track(&STDOUT_IS_OPEN, bytes);
     Ok(())
 }
@@ -149,7 +149,7 @@ pub(crate) fn bytes(bytes: &[u8]) -> Result<()> {
 /// # Errors
 /// Fails if stderr is closed.
 pub(crate) fn error_bytes(bytes: &[u8]) -> Result<()> {
-    write(io::stderr().lock(), bytes)?;
+    write(Stream::Stderr, bytes)?;
     track(&STDERR_IS_OPEN, bytes);
     Ok(())
 }

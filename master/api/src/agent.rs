@@ -189,6 +189,10 @@ protocol! {
             path: String,
             offset: u64,
             length: u32,
+            /// True if the agent must keep the output from `offset` on, and let the task wait for this reader. That lasts
+            /// for 30 s.
+            #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+            holds: bool,
         } -> Result<Chunk, FileError>;
         /// Lists a directory in the sandbox of a task. An empty path means the sandbox itself.
         message ListFiles { framework_id: FrameworkId, task_id: TaskId, path: String }

@@ -5,11 +5,11 @@
 
 use std::{
     env, fmt,
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io::{self, Seek as _, Write as _},
     os::{
         fd::{AsFd, AsRawFd as _},
-        unix::fs::{MetadataExt as _, fchown},
+        unix::fs::{MetadataExt as _, PermissionsExt as _, fchown},
     },
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
@@ -20,6 +20,8 @@ use nix::{
     sys::stat::Mode,
 };
 
+use super::reader::reader_of;
+
 /// Name of the file beside `stdout` and `stderr` that has a line for each [`OutputPiece`].
 pub const OUTPUT_TIMES: &str = ".output-times";
 /// Extended attribute with the offset of a rotated file in the whole log, in decimal.
@@ -28,6 +30,11 @@ pub const LOG_START: &str = "user.tepui.start";
 const TIME_DIGITS: usize = 16;
 /// Maximum time from the rotation of a file until the agent has updated its [`LOG_START`].
 const ROTATION: Duration = Duration::from_secs(1);
+
+/// Bit in the mode of a log that has lost output. This *sticky bit* means nothing else for a file, and needs no space.
+const LOSS: u32 = 0o1000;
+/// Bytes by which a task may get ahead of its [reader](super::reader).
+const AHEAD_MAX: u64 = 32 << 20;
 
 /// A piece of output, as a line of [`OUTPUT_TIMES`]: its fields in this order, separated by spaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,15 +119,21 @@ impl OutputLog {
         Some(path.strip_prefix(env::current_dir().ok()?).ok()?.to_owned())
     }
 
-    /// Appends output. If the disk is full, it is lost, and the task continues.
+    /// Returns true if the task must wait for its [reader](super::reader).
+    pub(super) fn is_ahead(&self) -> bool {
+        let end = self.position.end;
+        end > AHEAD_MAX && reader_of(&self.file).is_some_and(|offset| offset < end - AHEAD_MAX)
+    }
+
+    /// Appends output. If the disk is full, the log [has lost it](has_lost_output), and the task continues.
     pub fn append(&mut self, bytes: &[u8]) {
         let Some(times) = &mut self.times else {
-            let _ = self.file.write_all(bytes);
+            let _ = self.file.write_all(bytes).inspect_err(|_| mark_loss(&self.file));
             return;
         };
         let start = start(&self.file);
         let Ok(end) = self.file.write_all(bytes).and_then(|()| self.file.stream_position()) else {
-            return;
+            return mark_loss(&self.file);
         };
         let length = bytes.len() as u32;
         let measured = (start + end).saturating_sub(length.into());
@@ -137,6 +150,17 @@ impl OutputLog {
             Some(rest) => rest as u32,
             None => self.continued.saturating_add(length),
         };
+    }
+}
+
+/// Returns true if some output could not be written to this log.
+pub fn has_lost_output(log: &File) -> bool {
+    log.metadata().is_ok_and(|it| it.mode() & LOSS != 0)
+}
+
+fn mark_loss(log: &File) {
+    if let Ok(metadata) = log.metadata() {
+        let _ = log.set_permissions(Permissions::from_mode(metadata.mode() | LOSS)); // there is nobody else to tell
     }
 }
 
@@ -197,6 +221,28 @@ pub(super) fn path_of(file: &File) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_write_is_recorded() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        OutputLog::untimed(&file, 1).unwrap().append(b"kept");
+        assert!(!has_lost_output(file.as_file()));
+        let unwritable = File::open(&file).unwrap();
+        OutputLog::untimed(unwritable, 1).unwrap().append(b"lost");
+        assert!(has_lost_output(file.as_file()));
+    }
+
+    #[test]
+    fn task_waits_until_its_reader_has_caught_up() {
+        let file = tempfile::tempfile().unwrap();
+        let mut log = OutputLog::untimed(&file, 1).unwrap();
+        log.position.end = AHEAD_MAX + 10;
+        assert!(!log.is_ahead());
+        for (offset, is_ahead) in [(0, true), (9, true), (10, false)] {
+            crate::set_reader(&file, offset);
+            assert_eq!(log.is_ahead(), is_ahead, "{offset}");
+        }
+    }
 
     #[test]
     fn only_whole_records_are_parsed() {

@@ -13,6 +13,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
+use containers::reader_of;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, renameat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
@@ -28,7 +29,7 @@ pub(super) const BLOCK: u64 = 64 << 10;
 const FILE_MIN: u64 = 4 << 10;
 
 impl Sandbox {
-    /// Shortens the log file of a task if it has exceeded its limit.
+    /// Shortens the log file of a task if it has exceeded its limit. Keeps what its marked reader has not read.
     ///
     /// # Errors
     /// The path is not a file, leads outside the sandbox, or cannot be written. The error is of the
@@ -36,7 +37,8 @@ impl Sandbox {
     pub fn cut_log(&self, path: &Path, limits: LogLimits) -> Result<(), SandboxError> {
         let piece = limits.file_bytes.next_multiple_of(BLOCK).max(BLOCK);
         let file = self.open_log(path, OFlag::O_RDWR)?;
-        let length = size(&file, path)?;
+        let read = reader_of(&file).map_or(u64::MAX, |offset| offset.saturating_sub(start(&file)));
+        let length = size(&file, path)?.min(read);
         if length <= piece {
             return Ok(());
         }

@@ -92,6 +92,18 @@ fn log_rotation_keeps_the_latest_files() {
 }
 
 #[test]
+fn rotation_keeps_what_a_holding_reader_has_not_read() {
+    let mut printed = Printed::new();
+    printed.print(20 * PIECE);
+    for offset in [0, 7 * PIECE + 3, 15 * PIECE] {
+        printed.sandbox.hold_log(Path::new("stdout"), offset as u64);
+        printed.cut();
+        assert_eq!(printed.read(offset as u64), (offset as u64, printed.all[offset..].to_vec()));
+    }
+    assert!(printed.read(0).0 > 0, "what it has read is removed");
+}
+
+#[test]
 fn files_contain_whole_lines() {
     let mut printed = Printed::new();
     let mut lines = Vec::new();

@@ -285,6 +285,7 @@ async fn print_file(
             Part::Bytes(bytes, at) => {
                 if at > offset {
                     file.sandbox()?.missed(path, offset, at);
+                    output::record_gap();
                 }
                 offset = at + bytes.len() as u64;
                 write(&bytes)?;

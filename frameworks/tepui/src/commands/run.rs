@@ -31,7 +31,7 @@ use crate::{command_words, exit, hints, output};
 const INSTANCES_MAX: u64 = 100_000;
 /// Maximum length of a task name, in bytes.
 const NAME_MAX: usize = 100;
-/// Time that tasks continue after this program is killed or disconnected. Short network failures do
+/// Time that tasks continue after this program is disconnected. Short network failures do
 /// not end them.
 pub(super) const FAILOVER: Duration = Duration::from_secs(10);
 
@@ -166,7 +166,7 @@ pub(crate) fn run(mut args: Args) -> Result<ExitCode> {
     if !args.task.gpus.is_zero() || !args.resources.is_empty() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
     }
-    info.failover_timeout = FAILOVER;
+    info = sdk::without_successor(info, FAILOVER);
     info.checkpoint = args.checkpoint;
     let json = args.json;
     let ran = exit::of_command(super::alone(async {

@@ -73,23 +73,28 @@ impl Printer {
         String::from_utf8_lossy(&self.errors).into_owned()
     }
 
-    /// Prints output of an instance.
+    /// Prints output of an instance, and returns the stream on which it appears.
     ///
     /// # Errors
     /// Fails if our stdout is closed.
-    pub(crate) fn write(&mut self, instance: usize, stream: Stream, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn write(
+        &mut self,
+        instance: usize,
+        stream: Stream,
+        bytes: &[u8],
+    ) -> Result<Stream> {
         if stream == Stream::Stderr {
             self.errors.extend(&bytes[bytes.len().saturating_sub(ERRORS_MAX)..]);
             let surplus = self.errors.len().saturating_sub(ERRORS_MAX);
             self.errors.drain(..surplus);
         }
         match self.style {
-            Style::Plain => emit(stream, bytes),
+            Style::Plain => emit(stream, bytes).map(|()| stream),
             Style::Lines | Style::Marked { .. } => {
                 let open = self.open.entry((instance, stream)).or_default();
                 open.extend_from_slice(bytes);
                 let whole = whole_lines(open);
-                emit(stream, &marked(&self.mark(instance), &whole))
+                emit(stream, &marked(&self.mark(instance), &whole)).map(|()| stream)
             }
             Style::Json => {
                 let data = String::from_utf8_lossy(bytes);
@@ -97,6 +102,7 @@ impl Printer {
                 emit_json(&json!({
                     "event": "output", "task": task, "stream": stream, "data": data,
                 }))
+                .map(|()| Stream::Stdout)
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Reads the output of a running task from its agent until its end.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -29,6 +30,9 @@ const LOOK_ENDED: Duration = Duration::from_millis(1);
 /// Maximum time to retry an agent that does not answer, and to wait for the last output.
 const REST: Duration = Duration::from_secs(10);
 
+/// Interval at which a reader tells the agent that it still needs the rest of the output.
+pub(crate) const RENEWAL: Duration = Duration::from_secs(5);
+
 /// The stage of a task, for the reader of its output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
@@ -45,16 +49,26 @@ pub(crate) enum Stage {
 /// # Errors
 /// Fails if our stdout is closed.
 pub(crate) async fn follow(
-    sandbox: Sandbox,
+    mut sandbox: Sandbox,
     (instance, many): (usize, usize),
     stage: watch::Receiver<Stage>,
     printer: Rc<RefCell<Printer>>,
 ) -> Result<()> {
-    let follower =
-        |stream| Follower { sandbox: &sandbox, instance, stream, printer: &printer, offset: 0 };
-    let mut stdout = follower(Stream::Stdout);
-    let mut stderr = follower(Stream::Stderr);
-    let followed = follow_both(&sandbox, &mut stdout, &mut stderr, many, stage).await;
+    let _queue = output::Queue::begin();
+    sandbox.holds_output = true;
+    let follower = |stream| Follower {
+        sandbox: &sandbox,
+        instance,
+        stream,
+        printer: &printer,
+        offset: Cell::new(0),
+    };
+    let (stdout, stderr) = (follower(Stream::Stdout), follower(Stream::Stderr));
+    let followed = tokio::select! {
+        biased;
+        followed = follow_both(&sandbox, &stdout, &stderr, many, stage) => followed,
+        never = renew([&stdout, &stderr]) => match never {},
+    };
     if let Err(Stopped::Agent(error)) = &followed {
         let task = &sandbox.task_id;
         output::note(&format!("tepui: could not read the rest of the output of {task}: {error:#}"));
@@ -62,9 +76,20 @@ pub(crate) async fn follow(
     }
     stdout.finish()?;
     stderr.finish()?;
+    output::written(Stream::Stdout).await?;
     match followed {
         Err(Stopped::Output(error)) => Err(error),
         Ok(()) | Err(Stopped::Agent(_)) => Ok(()),
+    }
+}
+
+/// Makes the agent keep the unread output while our own reader pauses.
+async fn renew(followers: [&Follower<'_>; 2]) -> Infallible {
+    loop {
+        tokio::time::sleep(RENEWAL).await;
+        for Follower { sandbox, stream, offset, .. } in followers {
+            drop(sandbox.read(stream.file(), offset.get(), 0).await); // `catch_up` reports errors
+        }
     }
 }
 
@@ -87,8 +112,8 @@ enum Seen {
 
 async fn follow_both(
     sandbox: &Sandbox,
-    stdout: &mut Follower<'_>,
-    stderr: &mut Follower<'_>,
+    stdout: &Follower<'_>,
+    stderr: &Follower<'_>,
     many: usize,
     mut stage: watch::Receiver<Stage>,
 ) -> Result<(), Stopped> {
@@ -107,7 +132,7 @@ async fn follow_both(
     let each = u32::try_from(many).unwrap_or(u32::MAX);
     let longest = LOOK_MAX.max(LOOK_MAX_EACH.saturating_mul(each));
     while *stage.borrow_and_update() != Stage::Ended {
-        let before = (stdout.offset, stderr.offset);
+        let before = (stdout.offset.get(), stderr.offset.get());
         let (out, err) = tokio::join!(stdout.catch_up(), stderr.catch_up());
         match patience.judge(out.and(err)) {
             // The agent may come back until the master reports the end of the task.
@@ -119,7 +144,7 @@ async fn follow_both(
             }
             judged => missed &= judged?.is_none(),
         }
-        wait = if before == (stdout.offset, stderr.offset) { wait } else { LOOK_MIN };
+        wait = if before == (stdout.offset.get(), stderr.offset.get()) { wait } else { LOOK_MIN };
         // Wait for the pause, or for the next stage.
         let _ = tokio::time::timeout(wait, stage.changed()).await;
         wait = (wait * 2).min(longest);
@@ -172,23 +197,25 @@ struct Follower<'a> {
     instance: usize,
     stream: Stream,
     printer: &'a RefCell<Printer>,
-    offset: u64,
+    offset: Cell<u64>,
 }
 
 impl Follower<'_> {
     /// Prints the output that is new since the last call.
-    async fn catch_up(&mut self) -> Result<Seen, Stopped> {
+    async fn catch_up(&self) -> Result<Seen, Stopped> {
         loop {
-            match self.sandbox.next(self.stream.file(), self.offset).await {
+            let offset = self.offset.get();
+            match self.sandbox.next(self.stream.file(), offset).await {
                 Ok(Part::Bytes(bytes, at)) => {
-                    if at > self.offset {
-                        self.sandbox.missed(self.stream.file(), self.offset, at);
+                    if at > offset {
+                        self.sandbox.missed(self.stream.file(), offset, at);
                         output::record_gap();
                     }
-                    self.offset = at + bytes.len() as u64;
-                    let mut printer = self.printer.borrow_mut();
-                    let written = printer.write(self.instance, self.stream, &bytes);
-                    written.map_err(Stopped::Output)?;
+                    self.offset.set(at + bytes.len() as u64);
+                    let printed =
+                        self.printer.borrow_mut().write(self.instance, self.stream, &bytes);
+                    let target = printed.map_err(Stopped::Output)?;
+                    output::written(target).await.map_err(|error| Stopped::Output(error.into()))?;
                 }
                 // Agents create both files before the task starts, so a missing file stays missing.
                 Ok(Part::NoFile | Part::End) => return Ok(Seen::All),

@@ -129,7 +129,7 @@ pub(super) async fn execute(
     let mut info = FrameworkInfo::new(format!("run {}", work.name)).role(role);
     info.user = work.spec.run_as.clone().or_else(|| cluster.submitter());
     info.principal = cluster.principal();
-    info.failover_timeout = FAILOVER;
+    info = sdk::without_successor(info, FAILOVER);
     if !work.spec.need.total_gpus().is_zero() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
     }

@@ -1,6 +1,8 @@
 //! `tepui jobs logs`, `get-file` and `list-files`: the files of jobs, also of those that have
 //! ended.
 
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -21,6 +23,7 @@ use super::named::NamedJob;
 use super::show::read_runs;
 use crate::output::OutputError;
 use crate::run::printer::{Marked, Stream, emit};
+use crate::run::streams::RENEWAL;
 use crate::{commands, flags, output, table};
 
 /// Interval between two reads of a followed file.
@@ -102,7 +105,7 @@ pub(super) fn logs(args: &LogsArgs) -> Result<ExitCode> {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let (mut printed, mut has_read, mut has_failed) = (0, false, false);
+        let (mut printed, mut has_failed) = (0, false);
         while printed < job.run.len() {
             for run in job.run.iter().skip(printed) {
                 printed += 1;
@@ -113,7 +116,6 @@ pub(super) fn logs(args: &LogsArgs) -> Result<ExitCode> {
                 for (path, stream) in streams {
                     // One missing file must not hide the others.
                     let copied = copy(&client, run.id, path, |bytes| emit(*stream, bytes)).await;
-                    has_read |= copied.is_ok();
                     has_failed |= copied.is_err();
                     copied.or_else(output::note_error)?;
                 }
@@ -121,7 +123,7 @@ pub(super) fn logs(args: &LogsArgs) -> Result<ExitCode> {
             let has_more = |job: &JobView| job.run.len() > printed;
             read_runs(&client, target, &mut job, has_more).await?;
         }
-        Ok(if has_failed && !has_read { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+        Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     })
 }
 
@@ -240,11 +242,39 @@ async fn copy_from(
         }
         *offset = chunk.offset + chunk.data.len() as u64;
         write(&chunk.data)?;
+        output::written(if path == sdk::STDERR { Stream::Stderr } else { Stream::Stdout }).await?;
+    }
+}
+
+/// The last reads of a command that must print all output of its job.
+#[derive(Default)]
+pub(super) struct Holds(RefCell<SortedMap<(Target, String), ReadAttempt>>);
+
+impl Holds {
+    /// Stops waiting for the files with this path.
+    pub(super) fn release(&self, path: &str) {
+        self.0.borrow_mut().retain(|(_, held), _| held != path);
+    }
+
+    /// Makes the agents keep the unread output while our own reader pauses.
+    pub(super) async fn renew(&self, client: &Client) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEWAL).await;
+            let files = Vec::from_iter(self.0.borrow().keys().cloned());
+            for file in files {
+                let last = self.0.borrow().get(&file).cloned();
+                if let Some(last) = last {
+                    drop(client.ask(ReadAttempt { length: 0, ..last }).await); // the next read reports errors
+                }
+            }
+        }
     }
 }
 
 /// Progress in the output of a run.
-struct Followed {
+struct Followed<'a> {
+    /// `None`: the task does not wait for this reader.
+    holds: Option<&'a Holds>,
     attempt: u32,
     offset: u64,
     /// Time of the first failed read after the end of the run.
@@ -261,9 +291,14 @@ enum News<'a> {
     End,
 }
 
-impl Followed {
-    fn new(attempt: u32) -> Followed {
-        Followed { attempt, offset: 0, missed_since: None, is_done: false }
+impl<'a> Followed<'a> {
+    fn new(attempt: u32, holds: Option<&'a Holds>) -> Followed<'a> {
+        Followed { holds, attempt, offset: 0, missed_since: None, is_done: false }
+    }
+
+    /// Begins with the first attempt if the reader needs all output, and otherwise with the present one.
+    fn of(run: &RunView, holds: Option<&'a Holds>) -> Followed<'a> {
+        Followed::new(if holds.is_some() { 0 } else { run.attempt }, holds)
     }
 
     /// Prints what the followed attempt has written since the last call. Returns the reason of the attempt.
@@ -274,11 +309,15 @@ impl Followed {
         path: &str,
         mut write: impl FnMut(News<'_>) -> Result<()>,
     ) -> Result<Option<String>> {
-        let (attempt, reason) = (self.attempt, std::cell::Cell::new(None));
+        let (attempt, holds, reason) = (self.attempt, self.holds, Cell::new(None));
         let read = async |read: ReadOutput| {
             let ReadOutput { target, path, offset, length } = read.clone();
-            match client.ask_patiently(ReadAttempt { target, attempt, path, offset, length }).await
-            {
+            let part =
+                ReadAttempt { target, attempt, path, offset, length, holds: holds.is_some() };
+            if let Some(Holds(reads)) = holds {
+                reads.borrow_mut().insert((target, part.path.clone()), part.clone());
+            }
+            match client.ask_patiently(part).await {
                 // An earlier queue only knows the last attempt.
                 Err(error) if error.is_unsupported() && attempt == run.attempt => {
                     client.ask_patiently(read).await
@@ -315,7 +354,7 @@ impl Followed {
             };
             write(News::Repeated)?;
             // Runs of a job on several machines can be repeated even after a success.
-            *self = Followed::new(self.attempt + 1);
+            *self = Followed::new(self.attempt + 1, self.holds);
             if path == sdk::STDERR {
                 output::note(&format!(
                     "tepui: attempt {} of job {} {why}: it starts again",
@@ -351,6 +390,9 @@ impl Followed {
         }
         if run.outcome.is_some() {
             self.is_done = true;
+            if let Some(Holds(reads)) = self.holds {
+                reads.borrow_mut().remove(&(run.id, path.to_owned()));
+            }
             write(News::End)?;
         }
         Ok(())
@@ -358,15 +400,15 @@ impl Followed {
 }
 
 /// Follows a file of all runs of an array until they have ended. Each line begins with the name of its run. If a run is
-/// repeated, the output of each attempt is printed. `first`: the attempt to begin with, or `None` for the present one.
+/// repeated, the output of each attempt is printed. Without `holds`, it begins with the present attempt.
 pub(super) async fn follow_array(
     client: &Client,
     target: Target,
     path: &str,
-    first: Option<u32>,
+    holds: Option<&Holds>,
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
-    let mut runs: SortedMap<Target, (Followed, Marked)> = SortedMap::new();
+    let mut runs: SortedMap<Target, (Followed<'_>, Marked)> = SortedMap::new();
     loop {
         let mut job = client.poll(target, 0).await?;
         // Runs begin in order: the rest is waiting if all of the last ones are.
@@ -380,14 +422,18 @@ pub(super) async fn follow_array(
             let number = runs.len();
             let (followed, marked) = runs.entry(run.id).or_insert_with(|| {
                 let marked = Marked::new(&run.id.to_string(), number, true);
-                (Followed::new(first.unwrap_or(run.attempt)), marked)
+                (Followed::of(run, holds), marked)
             });
             let lines = |news: News<'_>| match news {
                 News::Bytes(bytes) => write(&marked.write(bytes)),
                 News::Repeated | News::End => write(&marked.finish()),
             };
             let printed = followed.catch_up(client, run, path, lines).await;
+            let is_missing = printed.is_err() && run.outcome != Some(Outcome::Lost);
             printed.or_else(output::note_error)?;
+            if is_missing {
+                output::record_gap();
+            }
         }
         if job.open == 0 && runs.values().all(|(followed, _)| followed.is_done) {
             return Ok(());
@@ -397,12 +443,12 @@ pub(super) async fn follow_array(
 }
 
 /// Follows a file of a run until the run has ended. If the run is repeated, the output of each
-/// attempt is printed and begins on a new line. `first`: as for [`follow_array`].
+/// attempt is printed and begins on a new line. `holds`: as for [`follow_array`].
 pub(super) async fn follow(
     client: &Client,
     target: Target,
     path: &str,
-    first: Option<u32>,
+    holds: Option<&Holds>,
     mut write: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let (mut followed, mut is_open) = (None, false);
@@ -411,7 +457,7 @@ pub(super) async fn follow(
         let Some(run) = job.run.first() else {
             return Ok(());
         };
-        let followed = followed.get_or_insert_with(|| Followed::new(first.unwrap_or(run.attempt)));
+        let followed = followed.get_or_insert_with(|| Followed::of(run, holds));
         let print = |news: News<'_>| match news {
             News::Bytes(bytes) => {
                 is_open = bytes.last().is_some_and(|last| *last != b'\n');

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use futures_util::future::try_join;
 use jobs::ids::Target;
 use jobs::job::Outcome;
 use jobs::protocol::{Kill, Show};
@@ -19,6 +20,7 @@ use super::interactive::{self, InteractiveFlags, Session};
 use super::submit::{JobFlags, submit};
 use super::{output as streams, show};
 use crate::output::OutputError;
+use crate::run::printer::Stream;
 use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, exit, output};
 
@@ -187,22 +189,27 @@ async fn cancel(client: &Client, target: Target, signals: &mut Signals) -> Resul
 
 /// Prints the output of a job, and returns the job when it has ended. `single`: it is not an array.
 async fn printed(client: &Client, target: Target, single: bool) -> Result<JobView> {
+    let (_queue, holds) = (output::Queue::begin(), streams::Holds::default());
     // A closed stdout ends the command. With other errors, it waits for the end of the job.
     let print = async |path: &str, write: fn(&[u8]) -> Result<()>| {
         let printed = match single {
-            true => streams::follow(client, target, path, Some(0), write).await,
-            false => streams::follow_array(client, target, path, Some(0), write).await,
+            true => streams::follow(client, target, path, Some(&holds), write).await,
+            false => streams::follow_array(client, target, path, Some(&holds), write).await,
         };
+        holds.release(path);
         match printed {
             Err(error) if error.is::<OutputError>() && path == sdk::STDOUT => Err(error),
             Err(error) if error.is::<OutputError>() => Ok(Ok(())),
             printed => Ok(printed),
         }
     };
-    let (out, err) = tokio::try_join!(
-        print(sdk::STDOUT, output::bytes),
-        print(sdk::STDERR, output::error_bytes)
-    )?;
+    let both = try_join(print(sdk::STDOUT, output::bytes), print(sdk::STDERR, output::error_bytes));
+    let (out, err) = tokio::select! {
+        biased;
+        both = both => both?,
+        never = holds.renew(client) => match never {},
+    };
+    output::written(Stream::Stdout).await?;
     let Err(error) = out.and(err) else { return show::ended(client, target).await };
     // The rest of the output of a lost run is lost, too. The reason of the job says so.
     let is_lost =

@@ -181,6 +181,7 @@ impl Timed {
             if !std::mem::replace(is_in_gap, has_gap) && has_gap && is_printed {
                 let task = file.sandbox()?.task_id;
                 output::note(&format!("tepui: earlier output of {task} has already been deleted"));
+                output::record_gap();
             }
             pieces.iter().for_each(|(piece, bytes)| lines.add(piece, bytes));
             if next > *at {

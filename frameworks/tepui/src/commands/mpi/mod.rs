@@ -21,7 +21,7 @@ use crate::{exit, flags};
 use launcher::Program as Launcher;
 use session::MpiRun;
 
-/// Time that ranks continue after this program is killed or disconnected.
+/// Time that ranks continue after this program is disconnected.
 const FAILOVER: Duration = Duration::from_secs(10);
 /// Variable with the launcher, both here and in jobs.
 const MPIEXEC: &str = "TEPUI_MPIEXEC";
@@ -143,7 +143,7 @@ pub(crate) fn run(args: Args) -> Result<ExitCode> {
     if !args.gpus.is_zero() {
         info.capabilities.insert(FrameworkCapability::GpuResources);
     }
-    info.failover_timeout = FAILOVER;
+    info = sdk::without_successor(info, FAILOVER);
     super::alone(async {
         let client = Client::patient(&args.master, MASTER_LOST).await?;
         session::refuse_impossible(&client, &plan, args.wait).await?;

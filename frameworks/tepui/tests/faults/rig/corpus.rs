@@ -219,6 +219,7 @@ pub(crate) fn to_agent(sender: &Upid) -> Vec<(&'static str, Value)> {
             path: "../../etc/passwd".to_owned(),
             offset: u64::MAX,
             length: u32::MAX,
+            holds: false,
         }),
         value(&ListFiles { framework_id, task_id: task_id(), path: "..".to_owned() }),
     ]
