@@ -12,11 +12,16 @@ use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 use triomphe::Arc;
 
+use crate::calls::{handle_of_number, number_of_handle};
+
 /// Maximum length, in bytes, at which a blob is copied. That is about as cheap, and does not keep
 /// the read buffer alive.
 const COPIED: usize = 64;
 /// Minimum length, in bytes, at which the encoding of a call refers to a blob instead of copying it.
 const LARGE: usize = 128 << 10;
+/// Beginning of the bytes that stand for a blob in a call within one node. Its number follows. Together they are longer
+/// than a blob that is copied, and therefore never delay the decoding of those.
+const HANDLE: &[u8; COPIED] = b"libproc: this is not a blob, but refers to the one with number: ";
 /// Maximum capacity reserved for a list of numbers before it is read, in bytes.
 const TRUSTED: usize = 4096;
 
@@ -163,6 +168,11 @@ impl Serialize for Blob {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let bytes: &[u8] = self;
+        if bytes.len() > COPIED
+            && let Some(number) = number_of_handle(self, (bytes.as_ptr().addr(), bytes.len()))
+        {
+            return serializer.serialize_bytes(&[HANDLE, &number.to_le_bytes()[..]].concat());
+        }
         let _lent = (bytes.len() >= LARGE).then(|| lend(self));
         serializer.serialize_bytes(bytes)
     }
@@ -212,7 +222,7 @@ impl<'de> Visitor<'de> for Reading {
     }
 
     fn visit_byte_buf<E: Error>(self, bytes: Vec<u8>) -> Result<Blob, E> {
-        Ok(bytes.into())
+        Ok(of_handle(&bytes).unwrap_or_else(|| bytes.into()))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Blob, E> {
@@ -299,8 +309,14 @@ fn read_buffer(bytes: &Bytes) -> Arc<Buffer> {
 
 #[cold]
 fn known_or_copied(known: &[Blob], bytes: &[u8]) -> Blob {
-    let equal = known.iter().find(|blob| ***blob == *bytes);
-    equal.cloned().unwrap_or_else(|| Blob::from(bytes.to_vec()))
+    let equal = || known.iter().find(|blob| ***blob == *bytes).cloned();
+    of_handle(bytes).or_else(equal).unwrap_or_else(|| Blob::from(bytes.to_vec()))
+}
+
+/// Returns the blob for which these bytes stand in a call within one node.
+fn of_handle(bytes: &[u8]) -> Option<Blob> {
+    let number = bytes.strip_prefix(HANDLE)?.try_into().ok()?;
+    handle_of_number(usize::from_le_bytes(number))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! Threads that serve connections run no code of the user for a call, because a large value would delay heartbeats.
 //! The receiver decodes the message in its own turn, and the caller decodes the reply.
 
+mod copying;
 mod incoming;
 mod payload;
 mod wait;
@@ -35,6 +36,7 @@ use crate::trace::{self, TraceContext};
 use crate::waits::{WaitId, WaitsFor};
 use crate::{blob, task, transport};
 
+pub use copying::{copy_as_sent, handle_of_number, is_copying, number_of_handle};
 pub(crate) use incoming::IncomingCall;
 pub(crate) use payload::ENCODED_MAX;
 pub use payload::{Payload, VALUE_MAX, append_parts, is_measuring, measuring};
@@ -155,16 +157,17 @@ impl Calls<'_> {
         }
     }
 
-    /// Calls a process of this node. `message` runs in the turn of that process.
+    /// Calls a process of this node. `message` runs in the turn of that process, and the call fails if it returns `None`.
     pub fn send_here<P: Accepts<M>, M: Wire>(
         self,
         terms: &CallTerms,
         callee: &Callee,
-        message: impl FnOnce() -> M + Send + 'static,
+        message: impl FnOnce() -> Option<M> + Send + 'static,
     ) {
         let content = Box::new(move |queue: &mut dyn AnyQueue| {
-            if let Some(queue) = message_queue::typed::<P>(queue) {
-                let message = P::wrap(message());
+            if let Some(queue) = message_queue::typed::<P>(queue)
+                && let Some(message) = message().map(P::wrap)
+            {
                 queue.envelopes.push_back(Envelope::Tell { from: Sender::None, message });
             }
         });

@@ -131,7 +131,7 @@ pub(crate) fn send<P: Accepts<M>, M: Wire>(
     let (terms, callee) =
         (calls.terms(M::NAME, None), Callee { to: to.upid().clone(), follows: false, listener });
     if to.address() == node.address() {
-        calls.send_here::<P, M>(&terms, &callee, || message);
+        calls.send_here::<P, M>(&terms, &callee, || Some(message));
     } else {
         // Unlike the encoding of the protocol, this one does not copy blobs.
         let encode =

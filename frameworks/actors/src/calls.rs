@@ -285,11 +285,14 @@ impl CallListener for Caller {
             CallEvent::Begun => {
                 directory.change_calls(|queues| queues.progressed(ticket, State::Begun))
             }
-            CallEvent::Deferred if !self.needs_reply => {
+            CallEvent::Deferred if !self.needs_reply && !self.can_fail() => {
                 self.on_event(CallEvent::Ended(Err(AskError::Pending)));
             }
             CallEvent::Deferred => {
-                directory.change_calls(|queues| queues.progressed(ticket, State::Deferred))
+                directory.change_calls(|queues| queues.progressed(ticket, State::Deferred));
+                if !self.needs_reply {
+                    self.finish(Err(SpawnError::Answer(AskError::Pending)));
+                }
             }
             CallEvent::Ended(Ok(reply)) => {
                 if directory.change_calls(|queues| queues.answered(ticket)).is_some() {

@@ -76,8 +76,7 @@ impl AppExt for App {
 impl Program {
     /// Creates a program that needs a cluster, which shows this name.
     pub fn new(name: impl Into<String>) -> Program {
-        let mut info = FrameworkInfo::new(name);
-        info.failover_timeout = FAILOVER;
+        let mut info = sdk::without_successor(FrameworkInfo::new(name), FAILOVER);
         // Hosts end with their agent, so that their actors are started elsewhere at once.
         info.checkpoint = false;
         info.labels = info.labels.with(LABEL, "1");

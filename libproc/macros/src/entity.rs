@@ -85,8 +85,8 @@ pub(crate) fn expand(options: TokenStream, mut block: ItemImpl) -> TokenStream {
         const _: () = {
             // Any other name would hide a type of the program.
             use durable::__private::probes::{
-                Infallible as _, NotAResult as _, Outcome as __Outcome, Returned as __Returned, WithCauses as _,
-                WithDebug as _, WithDisplay as _, WithoutText as _,
+                Infallible as _, NotAResult as _, NotSync as _, Outcome as __Outcome, Returned as __Returned,
+                WithCauses as _, WithDebug as _, WithDisplay as _, WithoutText as _,
             };
             #hidden
             #header {
@@ -171,6 +171,7 @@ fn settings(
     quote! {
         #items
         const HANDLES_REMINDERS: bool = #handles_reminders;
+        const HAS_CELL: bool = durable::__private::probes::State::<#own>::HAS_CELL;
         type Event = #event_type;
         fn apply(&mut self, #event: #event_type) { #apply }
         #started

@@ -1,4 +1,4 @@
-//! A call in a mailbox. Its message is decoded or cloned when its turn has come.
+//! A call in a mailbox. Its message is decoded when its turn has come.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -25,10 +25,14 @@ impl Encoded {
     /// Encodes a value of the variable `name`.
     ///
     /// # Errors
-    /// When the value cannot be serialized.
+    /// When the value cannot be serialized, or is nested too deeply to be decoded.
     pub fn of<T: Serialize>(name: &str, value: &T) -> Result<Encoded, Error> {
-        let encoded = rmp_serde::to_vec_named(value)
-            .map_err(|error| Error::Encode { name: name.to_owned(), source: Arc::new(error) })?;
+        let failed = |error| Error::Encode { name: name.to_owned(), source: Arc::new(error) };
+        let encoded = rmp_serde::to_vec_named(value).map_err(failed)?;
+        if !libproc::__private::is_nested_within(&encoded, DEPTH_MAX) {
+            let text = format!("it is nested more than {DEPTH_MAX} levels deep");
+            return Err(failed(rmp_serde::encode::Error::Syntax(text)));
+        }
         Ok(Encoded(encoded.into()))
     }
 
@@ -51,6 +55,19 @@ impl Encoded {
 mod tests {
     use super::*;
     use crate::{MemoryStorage, State, Transaction, Variable};
+
+    #[test]
+    fn value_is_refused_exactly_if_it_is_too_deep_to_be_decoded() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Tree(Vec<Tree>);
+        let check = || {
+            let tree = |depth| (1..depth).fold(Tree(Vec::new()), |inner, _| Tree(vec![inner]));
+            assert!(Encoded::of("a", &tree(DEPTH_MAX)).unwrap().decode::<Tree>("a").is_ok());
+            assert!(Encoded::of("a", &tree(DEPTH_MAX + 1)).is_err());
+            assert!(Encoded::of("a", &vec![[[1]]; 5000]).is_ok());
+        };
+        std::thread::Builder::new().stack_size(64 << 20).spawn(check).unwrap().join().unwrap();
+    }
 
     #[tokio::test]
     async fn encoded_and_typed_access_are_interchangeable() {

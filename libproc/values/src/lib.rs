@@ -21,6 +21,7 @@
 mod compare;
 mod error;
 mod fields;
+mod interior;
 mod json;
 mod pairing;
 mod parts;
@@ -39,6 +40,7 @@ use serde::de::DeserializeOwned;
 pub use compare::{Change, Difference, changes};
 pub use error::Error;
 pub use fields::Fields;
+pub use interior::has_interior_mutability;
 pub use json::{attach_json, attached_json, to_json, write_json};
 pub use parts::{Parts, encode_parts, size_and_overhead_of, size_of};
 pub use round_trip::Purpose;
@@ -66,6 +68,26 @@ pub fn encode<T: Serialize + DeserializeOwned>(
     purpose: Purpose,
 ) -> Result<Vec<u8>, Error> {
     round_trip::encode(value, decoder::<T>, purpose)
+}
+
+/// Returns the copy that [`decode`] makes of the result of [`encode`], and that result.
+///
+/// # Errors
+/// As for these functions.
+pub fn copy<T: Serialize + DeserializeOwned>(
+    value: &T,
+    purpose: Purpose,
+) -> Result<(T, Vec<u8>), Error> {
+    // The usual value needs no further copy than the one that verifies it.
+    if let Ok(plain) = writer::plain(value, token::Form::Compact)
+        && !plain.has_some
+        && let Ok(copy) = decode_unrepaired::<T>(&plain.bytes)
+        && round_trip::is_same(value, &plain, &copy, writer::plain)
+    {
+        return Ok((copy, plain.bytes));
+    }
+    let bytes = encode(value, purpose)?;
+    Ok((decode(&bytes)?, bytes))
 }
 
 /// Like [`encode`] with [`Purpose::Reply`]. If a decoded copy would lack a value, as with `skip_deserializing`, the

@@ -15,7 +15,7 @@ use crate::{Decoder, repair};
 pub enum Purpose {
     /// The value is refused.
     Stored,
-    /// The field is left out. A receiver on the same node gets it, and another one refuses the message.
+    /// The field is left out, so only a receiver whose type does not require it accepts the message.
     Arguments,
     /// The field is sent empty.
     Reply,

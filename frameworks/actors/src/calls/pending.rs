@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use libproc::__private::{CallReply, CallWait, Calls, VALUE_MAX};
+use libproc::__private::{CallReply, CallWait, Calls, VALUE_MAX, copy_as_sent};
 use libproc::text::Chain;
 use libproc::{AskError, Wire};
 use parking_lot::Mutex;
@@ -20,9 +20,13 @@ use super::returned_error::ErrorIn;
 use crate::directory::Directory;
 use crate::error::SpawnError;
 use crate::fleet::End;
+use crate::tells::Fault;
 
 /// Timeout of an attempt, unless the call has its own.
 const ATTEMPT: Duration = Duration::from_secs(60 * 60);
+
+/// Number of failed calls without a caller that are all logged.
+const LOGGED_MAX: usize = 100;
 
 /// Shared by a call and its future. It does not hold the message, which is freed when the call ends.
 pub(super) struct Caller {
@@ -88,7 +92,22 @@ impl Caller {
         self.update(|state| (state.wait, state.is_wait_new) = (wait, true));
     }
 
+    /// Returns true if the reply can be an `Err`.
+    pub(super) fn can_fail(&self) -> bool {
+        self.error_in.is_some()
+    }
+
     pub(super) fn finish(&self, outcome: Result<CallReply, SpawnError>) {
+        // A told call has finished when its method has returned a `Later`, which can still get an `Err`.
+        if !self.needs_reply && self.state.lock().is_finished {
+            let error =
+                outcome.ok().zip(self.error_in).and_then(|(reply, error_in)| error_in(reply));
+            if let Some((error, attempt)) = error.zip(self.attempt()) {
+                let receipt = Box::pin(std::future::ready(Err(Fault::Returned(error))));
+                self.directory.track_told(attempt.to.id().to_owned(), self.name, receipt);
+            }
+            return;
+        }
         let outcome = outcome.map_err(|error| error.of_method(self.name));
         self.update(|state| {
             (state.outcome, state.is_finished, state.wait) = (Some(outcome), true, None);
@@ -110,7 +129,7 @@ impl Caller {
         };
         let Some(error) = error else { return };
         let so_far = self.directory.calls.unclaimed_failures.fetch_add(1, Relaxed) + 1;
-        if so_far.is_power_of_two() {
+        if so_far <= LOGGED_MAX || so_far.is_power_of_two() {
             tracing::warn!(method = self.name, %error, so_far, "a call whose future was dropped has failed");
         }
     }
@@ -217,12 +236,16 @@ impl Drop for Pending {
     }
 }
 
-/// Returns the reply to a message `M`. One from this node is measured here, because it was not encoded.
+/// Returns the reply to a message `M`. One from this node is treated here as the network would treat it.
 pub(crate) fn open_reply<M: Wire>(mut reply: CallReply) -> Result<M::Result, SpawnError> {
     let is_encoded = reply.is_encoded();
     let value = reply.open::<M>().map_err(SpawnError::Answer)?;
-    match is_encoded || size_of_value(&value) <= VALUE_MAX {
-        true => Ok(value),
-        false => Err(SpawnError::TooLarge(M::NAME.to_owned())),
+    if is_encoded {
+        return Ok(value);
     }
+    if size_of_value(&value) > VALUE_MAX {
+        return Err(SpawnError::TooLarge(M::NAME.to_owned()));
+    }
+    let copy = copy_as_sent(&|to| M::answer_to_wire(&value, to), M::answer_from_wire);
+    copy.ok_or_else(|| SpawnError::Answer(AskError::Undecodable).of_method(M::NAME))
 }

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 
-use libproc::__private::{CallTerms, Callee, Calls, Payload, VALUE_MAX, measuring};
+use libproc::__private::{CallTerms, Callee, Calls, Payload, VALUE_MAX, copy_as_sent, measuring};
 use libproc::{Accepts, AskError, Node, Upid, Wire};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -45,7 +45,8 @@ impl<P: Accepts<M>, M: Wire + Clone> Content for Typed<P, M> {
     }
 
     fn send_here(self: Arc<Self>, node: &Node, terms: &CallTerms, callee: &Callee) {
-        Calls(node).send_here::<P, M>(terms, callee, move || self.0.lock().clone());
+        let copy = move || copy_as_sent(&|to| self.write(to), M::from_wire);
+        Calls(node).send_here::<P, M>(terms, callee, copy);
     }
 
     fn keep_panicked(&self, node: &Node, to: &Upid) {

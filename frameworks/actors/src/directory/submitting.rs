@@ -94,20 +94,28 @@ impl Directory {
                     Err(error) => Err(Fault::Incomplete(error)),
                 }
             });
-            match &self.source {
-                Source::Program(overseer) => {
-                    overseer.run(move |it, ctx| it.track(actor, method, receipt, ctx))
-                }
-                Source::Host(host) => {
-                    host.run(move |it, ctx| it.track(actor, method, receipt, ctx))
-                }
-                Source::Missing => {
-                    tracing::warn!(
-                        actor,
-                        method,
-                        "a told call may be lost: this node has no running program"
-                    );
-                }
+            self.track_told(actor, method, receipt);
+        }
+    }
+
+    /// Passes the receipt of a told call to the process that awaits those of this node.
+    pub(crate) fn track_told(
+        &self,
+        actor: String,
+        method: &'static str,
+        receipt: Boxed<Result<(), Fault>>,
+    ) {
+        match &self.source {
+            Source::Program(overseer) => {
+                overseer.run(move |it, ctx| it.track(actor, method, receipt, ctx))
+            }
+            Source::Host(host) => host.run(move |it, ctx| it.track(actor, method, receipt, ctx)),
+            Source::Missing => {
+                tracing::warn!(
+                    actor,
+                    method,
+                    "a told call may be lost: this node has no running program"
+                );
             }
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use delivery::RequestId;
-use futures_util::future::{BoxFuture, TryFutureExt as _};
+use futures_util::future::{BoxFuture, FutureExt as _};
 use libproc::__private::{Request, Tags};
 use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use tokio::sync::Notify;
@@ -72,9 +72,9 @@ pub struct Asked<P, M: Wire> {
 }
 
 impl<P, M: Wire> Asked<P, M> {
-    /// Fails if another node would not get the same message, also if the entity runs on this one.
+    /// Fails if the message cannot be sent to another node, also if the entity runs on this one.
     pub fn new(message: M, json: Option<Bytes>) -> Result<Self, EntityError> {
-        let body = if json.is_none() { verified(&message)? } else { None };
+        let (message, body) = if json.is_none() { as_sent(message)? } else { (message, None) };
         Ok(Asked { message: Some(message), json, body, reply: None, of: PhantomData })
     }
 
@@ -99,12 +99,15 @@ impl<P, M: Wire> Asked<P, M> {
     }
 }
 
-/// Encodes a message. `None`: `protocol!` has declared it, so it has the encoding of processes.
-pub(crate) fn verified<M: Wire>(message: &M) -> Result<Option<Vec<u8>>, EntityError> {
-    let encode = || {
-        value::encode(&format_args!("an argument of `{}`", M::NAME), message, Purpose::Arguments)
-    };
-    M::IS_VERIFIED.then(encode).transpose().map_err(EntityError::Ask)
+/// Returns a message as another node would receive it, and its encoding. `None`: `protocol!` has declared it, so it has
+/// the encoding of processes.
+pub(crate) fn as_sent<M: Wire>(message: M) -> Result<(M, Option<Vec<u8>>), EntityError> {
+    if !M::IS_VERIFIED {
+        return Ok((message, None));
+    }
+    let subject = format_args!("an argument of `{}`", M::NAME);
+    let (copy, body) = value::copy(&subject, &message).map_err(EntityError::Ask)?;
+    Ok((copy, Some(body)))
 }
 
 impl<P: Accepts<M>, M: Wire + Clone> Ask for Asked<P, M> {
@@ -124,13 +127,18 @@ impl<P: Accepts<M>, M: Wire + Clone> Ask for Asked<P, M> {
         {
             self.body = Self::body_with(message, json, request.tags.request.is_some());
         }
-        // A caller on the entity's node gets the original reply, unless it is a stored one.
+        // The entity passes the original reply to a caller on its node, unless it is a stored one.
         let is_copied = request.tags.request.is_some() || to.address() != node.address();
         let tags = Tags { needs_json: self.json.is_some() && is_copied, ..request.tags };
         let request = Request { body: self.body.as_deref(), tags, ..request };
         let asked = node.request(&Pid::<P>::assume(to.clone()), message.clone(), request);
+        // A caller that writes JSON gets that of the original from every node.
+        let needs_copy = M::IS_VERIFIED && self.json.is_none() && to.address() == node.address();
         let place = &mut self.reply;
-        Box::pin(asked.map_ok(move |reply| *place = Some(reply)))
+        Box::pin(asked.map(move |reply| {
+            *place = Some(if needs_copy { value::reply_as_sent(&reply?)? } else { reply? });
+            Ok(())
+        }))
     }
 
     fn keep_panicked(&self, node: &Node, to: &Upid) {

@@ -10,7 +10,7 @@ use libproc::{Accepts, AskError, Node, Pid, Upid, Wire};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::client::asking::{Asked, Sending, is_panic, is_unhandled, verified};
+use crate::client::asking::{Asked, Sending, as_sent, is_panic, is_unhandled};
 use crate::client::outcomes::{Detachable, await_outcome};
 use crate::forms::key::{escape, unescape};
 use crate::instance::entity::Entity;
@@ -190,7 +190,7 @@ impl<A: Entity> Entities<A> {
     where
         A::Protocol: Accepts<M>,
     {
-        verified(&message)?;
+        let (message, _) = as_sent(message)?;
         let (key, sending, mut next) = (escape(key), Sending::within(WITHIN), Some(message));
         let mut misses = 0;
         loop {

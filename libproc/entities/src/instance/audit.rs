@@ -1,9 +1,11 @@
-//! Finds handlers that change the state without storing it. Only in debug builds, because it encodes the state twice
-//! more.
+//! Finds handlers that change the state without storing it.
+//!
+//! That encodes the state twice more. So builds without debug assertions only check methods with `&self`, and only if
+//! their state has interior mutability.
 
 use crate::instance::entity::Entity;
 
-/// Maximum size of a state that is compared, in bytes.
+/// Maximum size of a state that debug builds compare for every handler, in bytes.
 const STATE_MAX: usize = 16 << 10;
 
 #[derive(Default)]
@@ -12,6 +14,8 @@ pub(crate) struct Audit {
     expected: Option<Vec<u8>>,
     /// True if the state was too large once, or could not be encoded.
     is_off: bool,
+    /// True if the state has no interior mutability, and has not changed since that was found.
+    is_frozen: bool,
 }
 
 impl Audit {
@@ -26,8 +30,20 @@ impl Audit {
         }
     }
 
+    /// Called before a method with `&self`.
+    pub(crate) fn begin_read<A: Entity>(&mut self, state: &A) {
+        if self.is_frozen || self.expected.is_some() {
+            return;
+        }
+        self.is_frozen = !A::HAS_CELL && !values::has_interior_mutability(state);
+        if !self.is_frozen {
+            self.expected = rmp_serde::to_vec_named(state).ok();
+        }
+    }
+
     /// Called after a change that is stored.
     pub(crate) fn accept<A: Entity>(&mut self, state: &A) {
+        self.is_frozen = false;
         if self.expected.take().is_some() {
             self.begin(state);
         }

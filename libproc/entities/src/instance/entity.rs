@@ -140,6 +140,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + Unpin + 'stati
         Err(values::Error::other_type(&"this version publishes no events"))
     }
 
+    /// True if the type is not `Sync`, which shows cells that its `Serialize` hides.
+    #[doc(hidden)]
+    const HAS_CELL: bool = false;
+
     /// False if the block of `#[entity]` has no `reminded`.
     #[doc(hidden)]
     const HANDLES_REMINDERS: bool = true;

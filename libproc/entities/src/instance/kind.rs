@@ -7,25 +7,12 @@ use values::Decoder;
 
 use crate::forms::defaults;
 use crate::forms::index::Entries;
-use crate::forms::level::Level;
 use crate::forms::lost_values::StoredTypes;
 use crate::forms::schema::Schemas;
 use crate::forms::stored_state::{Readable, StoredState};
 use crate::instance::entity::Entity;
 use crate::instance::shell::Shell;
 use crate::storage::unloaded_replies::LOADED_MAX;
-
-/// Returns the level that the declarations of a kind need. Its hosts raise a store below it, once no earlier host
-/// runs.
-pub(crate) fn needed_level<A: Entity>() -> Level {
-    let features = [
-        (A::METHODS.is_some() || A::SQL, Level::Two),
-        (has_promises::<A>() || A::PUBLISHED.is_some() || !A::INDEXES.is_empty(), Level::Three),
-        (A::STEPS.iter().any(|step| step.concurrency.is_some()), Level::Three),
-    ];
-    let needed = features.into_iter().filter_map(|(is_used, level)| is_used.then_some(level));
-    needed.max().unwrap_or(Level::One)
-}
 
 /// Returns true if a method of a kind returns a promise.
 pub(crate) const fn has_promises<A: Entity>() -> bool {

@@ -250,6 +250,8 @@ pub enum Effect {
     Cancel(String),
     /// Ends the task with this name, whose exit is still delivered.
     Stop(String),
+    /// Lets the kept file with this address expire.
+    Release(String),
     /// An encoded event that changes the state.
     Keep(Vec<u8>),
     /// An encoded event for subscribers.
