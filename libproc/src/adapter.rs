@@ -14,7 +14,7 @@ use crate::link::ExitReason;
 use crate::node::{Node, SpawnError};
 use crate::overflow::Overflow;
 use crate::pid::Pid;
-use crate::process::{Kind, Run, queue_for_one};
+use crate::process::{DEFAULT_CAPACITY, Kind, Run, queue_for_one};
 use crate::protocol::{MessageTable, Wire};
 use crate::table::{Opened, Slot};
 use crate::task::spawn_task;
@@ -23,8 +23,6 @@ use crate::worker::LocalWorker;
 
 /// Interval at which an adapter checks whether its actor is still running.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum messages in the mailbox of an adapter, which only forwards them.
-const CAPACITY: u32 = 65_536;
 
 /// Connects a protocol to an ordinary actix actor that handles each of its messages. Implemented by
 /// `protocol!`.
@@ -98,7 +96,7 @@ trait Adapted {
 impl<P: MessageTable> Adapted for P {
     const KIND: &'static Kind = &Kind {
         name: || "actix actor",
-        capacity: CAPACITY,
+        capacity: DEFAULT_CAPACITY,
         overflow: Overflow::Block,
         is_heartbeat: false,
         messages: P::MESSAGES,

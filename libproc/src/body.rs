@@ -74,6 +74,34 @@ pub fn after_value(bytes: &[u8]) -> &[u8] {
     if decoder.skip().is_ok() { decoder.rest } else { &[] }
 }
 
+/// Returns true if the first value has at most `depth` levels of nested containers.
+pub fn is_nested_within(bytes: &[u8], depth: u32) -> bool {
+    // Each level takes at least one byte.
+    if bytes.len() <= depth as usize {
+        return true;
+    }
+    let mut decoder = Decoder { rest: bytes, depth: 0 };
+    // Number of values that are missing at each level.
+    let mut missing = vec![1_u64];
+    while let Some(last) = missing.last_mut() {
+        if *last == 0 {
+            missing.pop();
+            continue;
+        }
+        *last -= 1;
+        match decoder.find() {
+            Ok(Found::List(length)) => missing.push(length.into()),
+            Ok(Found::Map(length)) => missing.push(2 * u64::from(length)),
+            Ok(_) => {}
+            Err(_) => break,
+        }
+        if missing.len() > depth as usize + 1 {
+            return false;
+        }
+    }
+    true
+}
+
 /// Appends a value with field names, so that fields can be added later. Returns false if its type
 /// cannot be encoded.
 #[inline]

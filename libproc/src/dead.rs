@@ -83,12 +83,24 @@ const REASONS: [DeadReason; 8] = [
     DeadReason::Disconnected,
 ];
 
+/// Limits a log message to one per minute. Contains the node's uptime, in seconds, at which the next one is due.
+#[derive(Default)]
+pub(crate) struct LogInterval(AtomicU64);
+
+impl LogInterval {
+    /// Returns true if the message must be logged at this uptime of the node.
+    pub(crate) fn is_due(&self, uptime_s: u64) -> bool {
+        let due = self.0.load(Relaxed);
+        let next = uptime_s + LOG_EVERY_S;
+        uptime_s >= due && self.0.compare_exchange(due, next, Relaxed, Relaxed).is_ok()
+    }
+}
+
 /// The dead letters of a node, counted by reason, and their subscribers.
 #[derive(Default)]
 pub(crate) struct DeadLetters {
     counts: [AtomicU64; REASONS.len()],
-    /// Uptime of the node in seconds from which on the next dead letter is logged, by reason.
-    log_from: [AtomicU64; REASONS.len()],
+    intervals: [LogInterval; REASONS.len()],
     subscribers: Mutex<Vec<Pid<DeadLetterOffice>>>,
     reported: AtomicBool,
 }
@@ -100,10 +112,7 @@ impl DeadLetters {
 
     /// Returns true if a dead letter must be logged at this uptime of the node.
     fn is_log_due(&self, reason: DeadReason, uptime_s: u64) -> bool {
-        let log_from = &self.log_from[reason as usize];
-        let due = log_from.load(Relaxed);
-        let next = uptime_s + LOG_EVERY_S;
-        uptime_s >= due && log_from.compare_exchange(due, next, Relaxed, Relaxed).is_ok()
+        self.intervals[reason as usize].is_due(uptime_s)
     }
 
     pub(crate) fn count(&self, reason: DeadReason) -> u64 {
@@ -123,7 +132,8 @@ impl Node {
         self.dead_office().by_reason()
     }
 
-    /// Subscribes `office` to the dead letters of this node until it exits.
+    /// Subscribes `office` to the dead letters of this node until it exits. While there is a subscriber, a message that
+    /// is dropped for lack of room does not make [`run`](crate::run) fail.
     ///
     /// Reports that cannot be delivered are counted as dead letters but not reported again. There
     /// can be sixteen subscribers; a further one replaces the oldest.

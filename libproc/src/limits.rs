@@ -7,8 +7,10 @@ const SILENCE: Duration = Duration::from_secs(15);
 /// Minimum for this time. With less, ordinary scheduling delays would look like a broken
 /// connection.
 const SILENCE_MIN: Duration = Duration::from_millis(30);
-/// Maximum bytes queued for a peer: about one second on a fast network.
-const PEER_BUFFER: usize = 16 << 20;
+/// Maximum bytes in a queue whose senders cannot wait. Takes any usual burst, and fits into the memory of a small machine.
+pub(crate) const BURST_BYTES: usize = 256 << 20;
+/// Maximum bytes queued for a peer by a node that sheds load: about one second on a fast network.
+const SHEDDING_PEER_BUFFER: usize = 16 << 20;
 /// Minimum for this limit: one chunk of the outbox.
 const PEER_BUFFER_MIN: usize = 64 << 10;
 /// Maximum connections of a node, HTTP included. Each needs a file descriptor and some kilobytes.
@@ -26,7 +28,10 @@ const ASK: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone)]
 pub(crate) struct Limits {
     pub(crate) silence: Duration,
-    pub(crate) peer_buffer: usize,
+    /// `None`: the default of [`Limits::peer_buffer`].
+    peer_buffer: Option<usize>,
+    /// True if queues are short, and dropped messages are expected.
+    pub(crate) sheds_load: bool,
     pub(crate) connections: usize,
     pub(crate) stay_awake: Duration,
     pub(crate) ask: Duration,
@@ -40,13 +45,27 @@ impl Default for Limits {
     fn default() -> Limits {
         Limits {
             silence: SILENCE,
-            peer_buffer: PEER_BUFFER,
+            peer_buffer: None,
+            sheds_load: false,
             connections: CONNECTIONS,
             stay_awake: STAY_AWAKE,
             ask: ASK,
             many: true,
             calls: false,
         }
+    }
+}
+
+impl Limits {
+    /// Returns the maximum bytes queued for one peer.
+    pub(crate) fn peer_buffer(&self) -> usize {
+        let default = if self.sheds_load { SHEDDING_PEER_BUFFER } else { BURST_BYTES };
+        self.peer_buffer.unwrap_or(default)
+    }
+
+    /// Returns the bytes up to which a blocking mailbox accepts messages beyond its capacity.
+    pub(crate) fn burst_bytes(&self) -> usize {
+        if self.sheds_load { 0 } else { BURST_BYTES }
     }
 }
 
@@ -59,15 +78,26 @@ impl crate::NodeBuilder {
         self
     }
 
-    /// Maximum bytes queued for one peer (default: 16 MiB, minimum: 64 KiB).
+    /// Maximum bytes queued for one peer (default: 256 MiB, minimum: 64 KiB).
     ///
-    /// Beyond this limit, a `tell` to the peer becomes a dead letter, and an `ask` to it or
-    /// from it fails with [`Busy`](crate::AskError::Busy). A [`send`](crate::Node::send) waits while
-    /// half of it is used, so that others find room. Answers, links, exits, errors and heartbeats are
-    /// always sent. Up to 8 MiB more may be in transit or queued at the peer.
+    /// Beyond this limit, a `tell` to the peer is [dropped](crate::guide::semantics#full-queues), and an `ask` fails with
+    /// [`Busy`](crate::AskError::Busy). A [`send`](crate::Node::send) waits while half of it is used, or 8 MiB, so that
+    /// others find room. Answers, links, exits, errors and heartbeats are always sent.
     #[must_use]
     pub fn peer_buffer(mut self, bytes: usize) -> Self {
-        self.limits.peer_buffer = bytes.max(PEER_BUFFER_MIN);
+        self.limits.peer_buffer = Some(bytes.max(PEER_BUFFER_MIN));
+        self
+    }
+
+    /// Keeps queues short, for a server whose memory must not depend on its slowest client, and whose protocol recovers
+    /// from lost messages.
+    ///
+    /// A mailbox then holds only [`CAPACITY`](crate::Process::CAPACITY) messages, the default of
+    /// [`peer_buffer`](Self::peer_buffer) is 16 MiB, and nothing is queued for a process whose node has asked for a pause.
+    /// A dropped `tell` is logged as a warning, and does not make [`run`](crate::run) fail.
+    #[must_use]
+    pub fn shed_load(mut self) -> Self {
+        self.limits.sheds_load = true;
         self
     }
 

@@ -142,6 +142,8 @@ impl<P: MessageTable> TurnMessages<P> {
 /// A message queue of any protocol.
 pub(crate) trait AnyQueue: HasType + Send {
     fn len(&self) -> usize;
+    /// Returns the bytes that one message takes in the queue.
+    fn message_bytes(&self) -> usize;
     /// Adds a system message. A stop goes to the front.
     fn system(&mut self, envelope: System);
     /// Adds the answer to an ask. Like [`system`](AnyQueue::system), but constructs the message in
@@ -334,6 +336,10 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
             bytes if bytes <= LARGE_BYTES => CapacityClass::Large,
             _ => CapacityClass::Huge,
         }
+    }
+
+    fn message_bytes(&self) -> usize {
+        size_of::<Envelope<P>>()
     }
 
     fn protocol(&self) -> TypeId {

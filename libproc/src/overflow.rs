@@ -18,14 +18,16 @@ pub enum Overflow {
     /// Drops the oldest message to make room. It becomes a dead letter; if it is an ask, it fails
     /// with [`Busy`](crate::AskError::Busy).
     DropOldest,
-    /// Holds back messages from other nodes until there is room, and asks those nodes to pause when
-    /// there are many. An awaited [`send`](crate::Node::send) then waits there, and a `tell` becomes
-    /// a dead letter. Other processes are not delayed. Messages from local processes, which must not
-    /// block, are rejected as under `Reject`.
+    /// Queues the message, and slows down the senders that can wait. Other processes are not delayed.
     ///
-    /// A peer pauses when 24 MiB of its messages are held back, and continues below 1 MiB. Beyond 48 MiB, all messages,
-    /// answers and exits of the connection wait. If the connection breaks, messages that do not fit into the mailbox
-    /// become dead letters.
+    /// Messages of the same node are queued up to 256 MiB, each with the size of its protocol's largest type. If the
+    /// process has lowered its capacity, an ask of the same node fails with [`Busy`](crate::AskError::Busy) at that
+    /// capacity.
+    ///
+    /// Messages of other nodes are held back. From 24 MiB per connection, an awaited [`send`](crate::Node::send) waits
+    /// on the other node. Beyond 256 MiB, all messages, answers and exits of the connection wait.
+    ///
+    /// [Full queues](crate::guide::semantics#full-queues) describes what happens beyond these limits.
     #[default]
     Block,
     /// Accepts the message. The mailbox has no limit.

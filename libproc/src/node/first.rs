@@ -145,7 +145,7 @@ impl Node {
     /// Stops every process, sends the queued messages, and closes all connections and the port.
     /// Another node can use the port when this returns.
     ///
-    /// Takes a few seconds at most, whatever processes and peers do.
+    /// Takes a few seconds at most, and longer only while peers are receiving the queued messages.
     pub fn shutdown(&self) -> impl Future<Output = ()> + Send {
         let node = self.clone();
         boxed(self.with_timers(async move { node.stop().await }))

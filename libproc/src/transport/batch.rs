@@ -177,7 +177,8 @@ impl Batch {
         let Some(route) = &self.route else { return self.flush_to_many() };
         let Route { peer, from, to, .. } = route;
         let mut state = peer.lock();
-        let is_open = !state.is_retired() && !state.is_paused(to.id()) && !state.outbox.is_busy();
+        let is_refused = peer.refuses(&state, to.id(), false) || state.outbox.is_busy();
+        let is_open = !state.is_retired() && !is_refused;
         if is_open && state.outbox.header(to, Some(from), route.name) == route.header {
             let messages = std::mem::take(&mut self.messages);
             state.outbox.append(&mut self.bytes, messages);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::future::Either;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
@@ -75,7 +76,8 @@ pub(crate) async fn serve(
     };
     let served = either(reading, write_all(&peer, epoch, write));
     let given_up = either(listening, down.wait_for(|down| *down));
-    either(served, given_up).await;
+    let is_closed = matches!(either(served, given_up).await, Either::Left(_));
+    peer.node().note_end_of_connection(peer.address(), is_closed);
     drop(reader);
     peer.disconnected(epoch);
     peer.node().forget(&peer);

@@ -12,14 +12,13 @@ use crate::node::{Delivered, Node, Share};
 use crate::table::Handle;
 
 /// Bytes held back per connection, as received, from which the peer is asked to pause the processes
-/// concerned. As much as the queues of a connection hold by default.
+/// concerned.
 const PAUSE_BYTES: usize = 24 << 20;
 /// Bytes held back for a process at which its pause ends, so that it does not run out of messages.
 const RESUME_BYTES: usize = 1 << 20;
-/// Maximum bytes held back per connection. Beyond that, the connection stops reading ordered frames.
-/// Leaves room for what a peer has queued when it is asked to pause. Peers of older versions do not
-/// pause.
-const BYTES_MAX: usize = 2 * PAUSE_BYTES;
+/// Maximum bytes held back per connection by a node that sheds load. Beyond that, the connection stops reading ordered
+/// frames. Leaves room for what a peer has queued when it is asked to pause.
+const SHEDDING_BYTES_MAX: usize = 2 * PAUSE_BYTES;
 
 #[derive(Default)]
 pub(super) struct HeldMessages {
@@ -27,7 +26,7 @@ pub(super) struct HeldMessages {
     queues: ByNumber<usize, Queue>,
     /// Ids of the paused processes, by the same number.
     paused: ByNumber<usize, Box<str>>,
-    /// True if more than [`BYTES_MAX`] are held back.
+    /// True if no more bytes may be held back.
     full: bool,
 }
 
@@ -126,7 +125,7 @@ impl HeldMessages {
             queue.bytes = queue.bytes / before.max(1) * queue.messages.len();
             delivered != Delivered::All
         });
-        self.full = self.bytes() > BYTES_MAX;
+        self.full = self.bytes() > SHEDDING_BYTES_MAX.max(node.limits().burst_bytes());
     }
 
     /// Returns the messages held back for the process at `at`, so that an answer or exit can be

@@ -127,10 +127,10 @@ impl Outbox {
         self.queued > self.high_water
     }
 
-    /// Returns true if senders that can wait should do so. They use half of the queue, so that those
-    /// that cannot wait find room.
+    /// Returns true if senders that can wait should do so. They use at most half of the queue, so that those
+    /// that cannot wait find room. More than one window would not be sent sooner.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.queued > self.high_water / 2
+        self.queued > WINDOW.min(self.high_water / 2)
     }
 
     /// Returns true if asks of the peer are refused.

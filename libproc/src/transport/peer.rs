@@ -199,7 +199,7 @@ impl State {
 
 impl Peer {
     pub(crate) fn new(node: Node, address: SocketAddr) -> Peer {
-        let outbox = Outbox::new(node.limits().peer_buffer);
+        let outbox = Outbox::new(node.limits().peer_buffer());
         Peer {
             node,
             address,
@@ -223,6 +223,13 @@ impl Peer {
     pub(crate) fn is_connected_to(&self, incarnation: u64) -> bool {
         let state = self.state.lock();
         state.phase == Phase::Connected && state.incarnation == incarnation
+    }
+
+    /// Returns true if a message for the process `id` is refused, because the peer has asked for a pause. A message whose
+    /// sender cannot wait is sent all the same, unless this node sheds load.
+    #[inline]
+    pub(super) fn refuses(&self, state: &State, id: &str, can_wait: bool) -> bool {
+        state.is_paused(id) && (can_wait || self.node.limits().sheds_load)
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -333,7 +340,7 @@ impl Peer {
             epoch: state.epoch,
             next_ask: state.next_ask,
             dialed: state.dialed,
-            ..State::new(Outbox::new(self.node.limits().peer_buffer))
+            ..State::new(Outbox::new(self.node.limits().peer_buffer()))
         };
         let old = std::mem::replace(&mut *state, next);
         drop(state);
@@ -365,7 +372,7 @@ impl Peer {
     pub(super) fn retire_as_duplicate(&self) -> Option<State> {
         let next = State {
             phase: Phase::Retired,
-            ..State::new(Outbox::new(self.node.limits().peer_buffer))
+            ..State::new(Outbox::new(self.node.limits().peer_buffer()))
         };
         let mut state = self.state.lock();
         let waits = matches!(state.phase, Phase::Idle | Phase::Dialing);

@@ -237,9 +237,23 @@ pub(crate) fn send(
     let Err(refused) = try_send(node, from, to, message, &mut reply) else {
         return;
     };
-    let error = report(node, &refused, from, to, message.name);
-    if let Some(reply) = reply {
-        reply.fail(error, node);
+    refuse(node, &refused, (from, to), message.name, reply);
+}
+
+/// Fails an ask that was not sent, or reports the loss of a tell.
+#[cold]
+fn refuse(
+    node: &Node,
+    refused: &Refused,
+    (from, to): (Option<&Upid>, &Upid),
+    name: &'static str,
+    reply: Option<ReplyTo>,
+) {
+    let error = report(node, refused, from, to, name);
+    match reply {
+        Some(reply) => reply.fail(error, node),
+        None if error == AskError::Busy => node.report_dropped(to, 1),
+        None => {}
     }
 }
 
@@ -307,7 +321,7 @@ pub(super) fn put(
     if state.is_retired() {
         return None;
     }
-    if state.is_paused(to.id()) {
+    if peer.refuses(&state, to.id(), message.can_wait) {
         return Some(Err(Refused::Paused));
     }
     if message.can_wait && state.outbox.is_crowded() {

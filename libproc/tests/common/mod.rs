@@ -249,6 +249,11 @@ pub async fn node() -> Node {
     Node::bind("127.0.0.1:0").await.expect("a port is free")
 }
 
+/// Starts a node with short queues on a free port.
+pub async fn shedding_node() -> Node {
+    Node::builder().shed_load().bind("127.0.0.1:0").await.expect("a port is free")
+}
+
 /// Runs a test on this thread, with a paused clock.
 pub fn paused(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();

@@ -321,7 +321,8 @@ fn tell_group_does_not_count_members_whose_message_it_has_dropped() {
 #[test]
 fn paused_process_does_not_keep_a_message_from_the_others() {
     simulate(1, async |world| {
-        let (a, b) = (world.start("a").await, world.start("b").await);
+        let a = start(&world, "a", Node::builder().shed_load()).await;
+        let b = world.start("b").await;
         let (slow, log) = (Log::default(), Log::default());
         let all = [sinks(&b, 1, &slow), sinks(&b, 2, &log)].concat();
         let local = b.local::<Sink<false>>(&all[0]).unwrap();

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use libproc::prelude::*;
-use libproc::{DeadLetter, DeadLetterOffice, DeadReason, Overflow};
+use libproc::{Blob, DeadLetter, DeadLetterOffice, DeadReason, Overflow};
 use tokio::sync::watch;
 
-use crate::common::alone;
+use crate::common::{alone, node};
 
 protocol! {
     /// Messages to [`Collector`].
@@ -98,8 +98,93 @@ fn full_mailbox_follows_its_policy() {
     assert_eq!(five_at_once::<Reject>(), (vec![1, 2, 3], 2));
     assert_eq!(five_at_once::<DropOldest>(), (vec![3, 4, 5], 2));
     assert_eq!(five_at_once::<Grow>(), (vec![1, 2, 3, 4, 5], 0));
-    // Senders on the same node cannot be blocked.
-    assert_eq!(five_at_once::<Block>(), (vec![1, 2, 3], 2));
+    assert_eq!(five_at_once::<Block>(), (vec![1, 2, 3, 4, 5], 0));
+}
+
+/// A process with the default capacity and policy.
+#[derive(Default)]
+struct Tally(u64);
+
+#[libproc::actor]
+impl Tally {
+    fn add(&mut self, load: Blob) -> u64 {
+        self.0 += u64::from(!load.is_empty());
+        self.0
+    }
+}
+
+/// Tells `count` messages of `bytes` without a pause.
+fn burst(node: &Node, tally: &Pid<TallyProtocol>, count: u64, bytes: usize) {
+    let load = Blob::from(vec![7; bytes]);
+    (0..count).for_each(|_| node.at(tally).add(load.clone()).tell());
+}
+
+#[test]
+fn burst_of_tells_arrives_before_the_next_ask() {
+    alone(async {
+        let (here, there) = (node().await, node().await);
+        for (receiver, count, bytes) in [(&here, 200_000, 1), (&there, 400, 256 << 10)] {
+            let tally = receiver.spawn("tally", Tally::default());
+            burst(&here, &tally, count, bytes);
+            assert_eq!(here.at(&tally).add(Blob::default()).await, Ok(count));
+        }
+        here.shutdown().await;
+        there.shutdown().await;
+    });
+}
+
+#[test]
+fn shutdown_sends_a_burst() {
+    alone(async {
+        let (here, there) = (node().await, node().await);
+        let tally = there.spawn("tally", Tally::default());
+        burst(&here, &tally, 400, 256 << 10);
+        here.shutdown().await;
+        while there.at(&tally).add(Blob::default()).await != Ok(400) {
+            assert_eq!(dead(&there), BTreeMap::new());
+            tokio::task::yield_now().await;
+        }
+        there.shutdown().await;
+    });
+}
+
+#[test]
+fn dropped_tell_fails_the_run_unless_the_node_sheds_load() {
+    let run = |builder: libproc::NodeBuilder| {
+        libproc::run_alone(async {
+            let (here, there) = (builder.peer_buffer(0).bind("127.0.0.1:0").await?, node().await);
+            burst(&here, &there.spawn("tally", Tally::default()), 3, 1 << 20);
+            assert_eq!(dead(&here)["PeerBusy"], 2);
+            here.shutdown().await;
+            there.shutdown().await;
+            Ok(())
+        })
+    };
+    let error = run(Node::builder()).expect_err("two messages are lost").to_string();
+    assert!(error.contains("dropped for lack of room (2 in all)"), "{error}");
+    run(Node::builder().shed_load()).expect("the loss is expected");
+}
+
+#[test]
+fn blocking_mailbox_is_limited_by_the_size_of_its_messages() {
+    struct Wide;
+    #[libproc::actor]
+    impl Wide {
+        fn take(&mut self, _rows: [[u64; 32]; 8]) {}
+    }
+    let ran = libproc::run_alone(async {
+        let node = node().await;
+        let wide = node.spawn("wide", Wide);
+        let mut told = 0;
+        while dead(&node).is_empty() {
+            node.at(&wide).take([[0; 32]; 8]).tell();
+            told += 1;
+        }
+        assert!((120_000..=131_072).contains(&told), "{told} messages of 2 KiB");
+        node.shutdown().await;
+        Ok(())
+    });
+    assert!(ran.is_err_and(|error| error.to_string().contains("(1 in all)")));
 }
 
 #[test]

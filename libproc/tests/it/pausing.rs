@@ -97,7 +97,7 @@ fn messages_wait_in_order_while_mailbox_is_paused() {
 #[test]
 fn full_paused_mailbox_follows_its_policy() {
     paused(async {
-        let node = node().await;
+        let node = crate::common::shedding_node().await;
         let gate = node.spawn("gate", Gate::default());
         let newest = node.spawn("newest", NewestGate::default());
         for gate in [&gate, &newest] {

@@ -124,7 +124,7 @@ fn overload(spawn: impl FnOnce(&Node, Sent) -> Pid<Loading> + Send + 'static) ->
     let (pid, ending, end) = elsewhere(|node| spawn(node, seen));
     let outcome = mpsc::channel();
     alone(async {
-        let here = Node::builder().peer_buffer(BUFFER).bind("127.0.0.1:0");
+        let here = Node::builder().shed_load().peer_buffer(BUFFER).bind("127.0.0.1:0");
         let here = here.await.expect("a port is free");
         assert_eq!(here.ask(&pid, Handled {}).await, Ok((0, 0, 0)));
         let (mut unsent, mut last_sent, mut busy) = (0, 0, 0);

@@ -229,7 +229,7 @@ fn timers_fire_on_time() {
 #[test]
 fn full_mailbox_counts_dead_letters() {
     paused(async {
-        let node = node().await;
+        let node = crate::common::shedding_node().await;
         let counter = node.spawn("counter", Counter::default());
         for _ in 0..Counter::CAPACITY {
             node.tell(&counter, Add { by: 1 });

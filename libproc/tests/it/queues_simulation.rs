@@ -187,6 +187,7 @@ async fn kept<const POLICY: usize>(from: &Node, to: &Node, count: u32) -> Vec<u3
 fn mailbox_holds_its_capacity_and_follows_its_policy_beyond() {
     simulate(1, async |world| {
         let (a, b) = (world.start("a").await, world.start("b").await);
+        let shedding = start_with(&world, "c", Node::builder().shed_load()).await;
         let many = libproc::env::rng().random_range(2 * CAPACITY..100);
         for count in [CAPACITY, CAPACITY + 1, many] {
             let (all, first) = (numbers(0..count), numbers(0..CAPACITY));
@@ -196,7 +197,8 @@ fn mailbox_holds_its_capacity_and_follows_its_policy_beyond() {
                 assert_eq!(kept::<DROP_OLDEST>(from, &b, count).await, last);
                 assert_eq!(kept::<GROW>(from, &b, count).await, all);
             }
-            assert_eq!(kept::<BLOCK>(&b, &b, count).await, first);
+            assert_eq!(kept::<BLOCK>(&b, &b, count).await, all);
+            assert_eq!(kept::<BLOCK>(&shedding, &shedding, count).await, first);
             assert_eq!(kept::<BLOCK>(&a, &b, count).await, all);
         }
     });
@@ -234,17 +236,20 @@ fn send_waits_for_a_remote_mailbox_only_if_it_blocks() {
 }
 
 #[test]
-fn held_back_messages_without_room_are_lost_with_their_connection() {
-    simulate(2, async |world| {
-        let (a, b) = (world.start("a").await, world.start("b").await);
-        let receiver = Receiver::<BLOCK>::paused(&b).await;
-        (0..CAPACITY + 5).for_each(|number| a.tell(&receiver.pid, item(number, 0)));
-        world.sleep(SECOND).await;
-        world.reset("b", "a");
-        world.sleep(SECOND).await;
-        assert_eq!(receiver.resume().await, numbers(0..CAPACITY));
-        assert_eq!(dead(&b, DeadReason::Disconnected), 5);
-    });
+fn held_back_messages_outlast_their_connection_unless_the_node_sheds_load() {
+    let (default, shedding) = (Node::builder(), Node::builder().shed_load());
+    for (builder, lost) in [(default, 0), (shedding, 5)] {
+        simulate(2, async move |world| {
+            let (a, b) = (world.start("a").await, start_with(&world, "b", builder.clone()).await);
+            let receiver = Receiver::<BLOCK>::paused(&b).await;
+            (0..CAPACITY + 5).for_each(|number| a.tell(&receiver.pid, item(number, 0)));
+            world.sleep(SECOND).await;
+            world.reset("b", "a");
+            world.sleep(SECOND).await;
+            assert_eq!(receiver.resume().await, numbers(0..CAPACITY + 5 - lost));
+            assert_eq!(dead(&b, DeadReason::Disconnected), u64::from(lost));
+        });
+    }
 }
 
 #[test]
@@ -271,11 +276,30 @@ fn outbox_refuses_tells_and_asks_beyond_its_limit_and_delays_sends() {
     });
 }
 
+const MIB: usize = 1 << 20;
+
 #[test]
-fn blocking_process_pauses_its_senders_beyond_24_mib() {
-    const MIB: usize = 1 << 20;
+fn pause_delays_sends_but_drops_no_tell() {
     Simulation::new(1).step(STEP).run(async |world| {
         let (a, b) = (world.start("a").await, world.start("b").await);
+        let (full, neighbour) = (Receiver::<BLOCK>::paused(&b), Receiver::<BLOCK>::running(&b));
+        let (full, neighbour) = (full.await, neighbour.await);
+        for number in 0..70 {
+            a.tell(&full.pid, item(number, MIB));
+            world.sleep(SECOND / 4).await;
+        }
+        assert_eq!(a.ask(&neighbour.pid, item(0, 0)).await, Ok(()));
+        let sent = tokio::time::timeout(SECOND, a.send(&full.pid, item(99, 0))).await;
+        assert!(sent.is_err(), "the sender waits");
+        assert_eq!(full.resume().await, numbers(0..70));
+    });
+}
+
+#[test]
+fn blocking_process_pauses_shedding_senders_beyond_24_mib() {
+    Simulation::new(1).step(STEP).run(async |world| {
+        let a = start_with(&world, "a", Node::builder().shed_load()).await;
+        let b = world.start("b").await;
         let (full, neighbour) = (Receiver::<BLOCK>::paused(&b), Receiver::<BLOCK>::running(&b));
         let (full, neighbour) = (full.await, neighbour.await);
         (0..CAPACITY).for_each(|number| a.tell(&full.pid, item(number, 0)));

@@ -93,7 +93,7 @@ impl Slow {
         let consumer = there.spawn("consumer", consumer);
         let (mut here, mut producers, mut asked) = (Vec::new(), Vec::new(), Vec::new());
         for producer in 0..PRODUCERS {
-            let node = Node::builder().peer_buffer(4 * BYTES).bind("127.0.0.1:0");
+            let node = Node::builder().shed_load().peer_buffer(4 * BYTES).bind("127.0.0.1:0");
             let node = node.await.expect("a port is free");
             asked.push(tokio::task::spawn_local(node.ask(&consumer, Consumed {})));
             let produced = produce(node.clone(), consumer.clone(), producer as u64);

@@ -29,7 +29,7 @@ impl Listen {
     pub(crate) async fn bind(self, security: Security) -> Result<Node> {
         allow_many_connections();
         let address = SocketAddr::new(self.ip, self.port);
-        let builder = Node::builder().security(security).local_users();
+        let builder = Node::builder().security(security).local_users().shed_load();
         let mut builder = builder.peer_buffer(master::PEER_BUFFER).connections(master::CONNECTIONS);
         if let Some(workers) = worker_threads() {
             builder = builder.workers(workers);

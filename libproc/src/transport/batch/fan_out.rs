@@ -73,7 +73,7 @@ impl Batch {
             } else {
                 state.outbox.append(&mut self.bytes, messages);
             }
-            is_open &= !state.is_paused(to.id()) && !state.outbox.is_busy();
+            is_open &= !peer.refuses(&state, to.id(), false) && !state.outbox.is_busy();
             peer.sent(state);
         }
         self.bytes.clear();

@@ -22,7 +22,7 @@ impl Peer {
     ///
     /// # Errors
     /// Why the peer cannot be reached.
-    pub(in crate::transport) async fn connection(self: &Arc<Self>) -> Result<(), AskError> {
+    pub(crate) async fn connection(self: &Arc<Self>) -> Result<(), AskError> {
         let connecting = {
             let mut state = self.state.lock();
             if matches!(state.phase, Phase::Connected | Phase::Retired) {

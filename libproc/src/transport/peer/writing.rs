@@ -149,6 +149,12 @@ impl Peer {
         self.state.lock().outbox.trim();
     }
 
+    /// Returns the number of messages that wait for an open connection.
+    pub(crate) fn unsent_messages(&self) -> u64 {
+        let state = self.state.lock();
+        if state.phase == Phase::Connected { state.outbox.messages() } else { 0 }
+    }
+
     pub(crate) fn is_flushed(&self) -> bool {
         let state = self.state.lock();
         let connected = matches!(state.phase, Phase::Dialing | Phase::Connected);

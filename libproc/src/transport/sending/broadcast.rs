@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::{Outgoing, Pending, RECEIPT, flags_of, report, try_send};
+use super::{Outgoing, Pending, RECEIPT, flags_of, refuse, try_send};
 use crate::asker::{ReplyTo, answer};
 use crate::node::Node;
 use crate::pid::Upid;
@@ -101,7 +101,7 @@ fn put_many(
     }
     let mut receivers = Vec::with_capacity(recipients.len());
     for recipient in recipients {
-        if state.is_paused(recipient.to.id()) {
+        if peer.refuses(&state, recipient.to.id(), false) {
             continue;
         }
         let ask = recipient.reply.take().map(|reply| {
@@ -136,9 +136,6 @@ fn put_one(
         recipient.set_ask(message.ask.get());
         return true;
     };
-    let error = report(node, &refused, from, to, message.name);
-    if let Some(reply) = reply.take() {
-        reply.fail(error, node);
-    }
+    refuse(node, &refused, (from, to), message.name, reply.take());
     false
 }
