@@ -189,7 +189,8 @@ async fn tasks(count: usize) -> Result<Duration> {
     }
     let (time, exit) = (timer(&client).await?, values::encode(&Exit::code(0), Purpose::Reply)?);
     for ids in store.task_ids("", count).await?.chunks(AT_ONCE) {
-        let reports = ids.iter().map(|id| store.report_task(id, None, Some(exit.clone())));
+        let reports =
+            ids.iter().map(|id| store.report_task(id, None, Some(exit.clone()), Vec::new()));
         if join_all(reports).await.contains(&false) {
             return Err("the exit of a task was not stored".into());
         }

@@ -40,6 +40,7 @@ use small_code::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use types::{AgentId, Filters, Offer, OfferId, Reason, TaskId, TaskRequest};
 
+use crate::held_files::HeldFiles;
 use crate::terms::Terms;
 use agents::Agents;
 pub(crate) use agents::Presence;
@@ -114,6 +115,7 @@ pub(crate) struct Launcher {
     held: Held,
     agents: Agents,
     uploads: NeededUploads,
+    pub(crate) held_files: HeldFiles,
     /// Ids of the ended tasks whose results are being read. Reports omit their events.
     pub(crate) being_read: BTreeSet<String>,
     /// The last tasks that have failed only because a file was not kept, the latest first.
@@ -160,6 +162,7 @@ impl Launcher {
             held,
             agents: Agents::default(),
             uploads: NeededUploads::default(),
+            held_files: HeldFiles::default(),
             being_read: BTreeSet::new(),
             not_kept: VecDeque::new(),
             claims: Claims::default(),
@@ -428,6 +431,21 @@ impl Launcher {
     }
 }
 
+impl Launcher {
+    /// See [`HeldFiles::list`].
+    pub(crate) fn set_held_files(&mut self, addresses: Option<Vec<String>>) {
+        self.held_files.list(addresses);
+        self.list_uploads();
+    }
+
+    fn list_uploads(&mut self) {
+        // Waiting tasks are unknown until a host has answered.
+        if let Some(held) = self.held_files.uris().filter(|_| self.has_scheduler.is_some()) {
+            self.uploads.set(self.queue.needed_files().chain(held));
+        }
+    }
+}
+
 impl Framework for Launcher {
     fn on_restored(&mut self, mut kept: Kept, calls: &mut Calls) -> Result<(), state::Error> {
         self.restore_unreported(&mut kept)?;
@@ -506,10 +524,7 @@ impl Framework for Launcher {
         self.note_agents(&agents, calls);
         self.follow_agents(&agents, calls);
         self.queue.set_agents(agents);
-        // Waiting tasks are unknown until a host has answered.
-        if self.has_scheduler.is_some() {
-            self.uploads.set(self.queue.needed_files());
-        }
+        self.list_uploads();
     }
 
     fn uploads(&self) -> Option<Arc<[types::UploadDigest]>> {

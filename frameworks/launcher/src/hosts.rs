@@ -8,7 +8,7 @@ use api::programs::ProgramKey;
 use bytes::Bytes;
 use durable::tasks::exchange::{Orders, PATH, POLL};
 use http_body_util::{BodyExt as _, Limited};
-use hyper::{Request, header};
+use hyper::{Request, StatusCode, header};
 use libproc::__private::derive_security;
 use libproc::http::{Body, client};
 use serde::de::DeserializeOwned;
@@ -21,6 +21,16 @@ const CONNECT: Duration = Duration::from_secs(2);
 const ANSWER: Duration = Duration::from_secs(10);
 /// Maximum length of a host's error in the log, in bytes.
 const ERROR_MAX: usize = 300;
+
+/// The answer of a host that has not carried out a request.
+#[derive(Debug)]
+pub(crate) struct Refusal(pub(crate) StatusCode, pub(crate) String);
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "status {}: {:?}", self.0, self.1)
+    }
+}
 
 /// Returns the orders of a host, and their size in bytes.
 pub(crate) async fn ask(
@@ -53,7 +63,7 @@ pub(crate) async fn post<T: DeserializeOwned>(
             .map_err(|error| anyhow!(error))?
             .to_bytes();
         let text = || String::from_utf8_lossy(&json[..json.len().min(ERROR_MAX)]).into_owned();
-        ensure!(head.status.is_success(), "status {}: {:?}", head.status, text());
+        ensure!(head.status.is_success(), Refusal(head.status, text()));
         Ok((
             serde_json::from_slice(&json)
                 .map_err(|error| anyhow!("invalid JSON at byte {}", error.column()))?,

@@ -12,6 +12,7 @@
 //! | `hosts` | the requests to its hosts |
 //! | `results` | reads the output of ended tasks, and stores their kept files |
 //! | `pieces` | brings kept files from the masters to its hosts |
+//! | `held_files` | tells the masters which kept files its entities hold |
 //! | `supervisor` | starts and ends the launchers, and passes reports and orders |
 //! | `below` | their states, inside that of the scheduler |
 
@@ -19,6 +20,7 @@
 
 mod below;
 mod framework;
+mod held_files;
 mod hosts;
 mod pieces;
 mod precedence;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::deployment::group;
+use actors::deployment::{HOSTS, REMOVED, STORE, group};
 use anyhow::{Context as _, Result, bail, ensure};
 use api::master::GetRoleRules;
 use api::programs::{LABEL, ProgramKey, TASKS_LABEL};
@@ -24,6 +24,7 @@ use types::FrameworkInfo;
 
 use crate::below::below;
 use crate::framework::{Launcher, is_loss, outlasts_launcher};
+use crate::held_files;
 use crate::hosts;
 use crate::pieces::{self, Readers};
 use crate::precedence::give_way_to_hosts;
@@ -64,6 +65,14 @@ fn deployed(scheduler: &ServiceScheduler) -> SortedMap<String, Terms> {
         Some((terms.program.clone(), terms))
     });
     programs.collect()
+}
+
+/// Returns true if a program is deployed, or was removed without its data.
+fn has_data(scheduler: &ServiceScheduler, program: &str) -> bool {
+    let group = group(program).unwrap_or_default();
+    let apps =
+        [format!("{group}/{HOSTS}"), format!("{group}/{STORE}"), format!("{REMOVED}{group}")];
+    apps.iter().any(|id| id.parse().is_ok_and(|id| scheduler.service(&id).is_some()))
 }
 
 /// Returns the programs whose launchers have not ended.
@@ -192,19 +201,24 @@ impl Program {
         find
     }
 
-    /// Returns when the program has gone, and none of its tasks is left. `None`: the launcher has ended.
+    /// Returns when the program has gone, and none of its tasks and kept files is left. `None`: the launcher has ended.
     async fn serve(&mut self, launcher: &Remote<Launcher>, news: &Arc<Notify>) -> Option<()> {
         let mut results = Results::new(news.clone());
         let (readers, role) =
             (watch::Sender::new(None), self.info.roles.first().cloned().unwrap_or_default());
         tokio::spawn(pieces::serve(self.scheduler.master().clone(), role, readers.subscribe()));
+        tokio::spawn(held_files::follow(launcher.clone(), readers.subscribe()));
         let mut contact = Contact { key: None, turn: 0, answered: Instant::now(), readers };
         loop {
             let deployed = self.deployed.borrow_and_update().clone();
             let terms = deployed.clone();
-            let is_done = launcher.ask(|launcher, calls| {
+            let name = self.name.clone();
+            let needs_files =
+                terms.is_none() && self.scheduler.ask(move |it, _| has_data(it, &name)).await?;
+            let is_done = launcher.ask(move |launcher, calls| {
                 launcher.set_terms(terms, calls);
-                launcher.is_empty() && calls.framework_id().is_some()
+                let holds_files = needs_files && !launcher.held_files.is_empty();
+                launcher.is_empty() && !holds_files && calls.framework_id().is_some()
             });
             let deployed = match (is_done.await?, deployed) {
                 (_, Some(deployed)) => deployed,
@@ -276,6 +290,11 @@ impl Program {
         let role = self.info.roles.first().cloned().unwrap_or_default();
         let cluster = Connected { launcher: launcher.clone(), framework_id, role };
         results.complete(&mut report, places, &cluster).await;
+        let exits = report.events.iter().filter_map(|event| event.exit.as_ref());
+        let files = Vec::from_iter(exits.flat_map(|exit| exit.files.values().cloned()));
+        if !files.is_empty() {
+            launcher.ask(move |launcher, _| launcher.held_files.report(files)).await;
+        }
         if report.events.iter().any(is_loss) {
             let events = std::mem::take(&mut report.events);
             let rest = launcher.ask(move |launcher, calls| launcher.repeat_lost(events, calls));

@@ -15,6 +15,7 @@ mod commands;
 mod containers;
 mod copying;
 mod device_flags;
+mod downloading;
 mod early_options;
 mod escaping;
 mod exit;

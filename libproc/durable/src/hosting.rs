@@ -33,4 +33,5 @@ pub use crate::serving::entity_kinds::EntityKinds;
 pub use clients::{client_of, client_with};
 pub use local::{OwnEntities, host_beside_main, private_node};
 pub use program_health as health;
+pub use runner::{Disk, can_start_guards};
 pub use startup::{Entry, HostOptions, Startup};

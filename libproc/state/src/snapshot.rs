@@ -12,7 +12,8 @@
 //! | 2, …, 16, 8, … | for each variable: length of the name, name, version, length of the value, value |
 //! | 32 | SHA-256 of everything before |
 //!
-//! The number 2 is taken: `tepui snapshot` uses it for a file of version 1 together with uploads.
+//! The numbers 2 and 3 are taken: `tepui snapshot` uses them for a file of version 1 together with uploads. Version 4 is
+//! version 1, followed by *attachments* in a format that its writer chooses.
 
 mod stream;
 
@@ -29,6 +30,7 @@ pub use stream::{SnapshotReader, SnapshotWriter};
 
 const MAGIC: &[u8; 8] = b"TEPUISNP";
 const VERSION: u32 = 1;
+const WITH_ATTACHMENTS: u32 = 4;
 /// Access for the owner only: variables contain the definitions of tasks, including secrets.
 const MODE: u32 = 0o600;
 
@@ -64,7 +66,7 @@ pub enum SnapshotError {
     Foreign,
     /// A later version of the program has written the file.
     #[error(
-        "it has format version {0}, but this program only supports versions up to {VERSION}: use the program that wrote it, or a later one"
+        "it has format version {0}, which this program does not support: use the program that wrote it, or a later one"
     )]
     Version(u32),
     /// The end of the file is missing.

@@ -15,8 +15,6 @@ use super::apps::Apps;
 use super::place::Place;
 use super::site::Site;
 
-/// Group of all records.
-const GROUP: &str = "/tepui-removed";
 /// Variable of a record with the number of its format. 0.1.7 has stored format 1 without it.
 const FORMAT: &str = "FORMAT";
 /// The format that this release reads and writes.
@@ -40,7 +38,7 @@ pub(super) struct Record {
 
 /// Returns the id of the record of a program.
 pub(super) fn id(name: &str) -> Result<PathId> {
-    Ok(format!("{GROUP}{}", deployment::group(name)?).parse()?)
+    Ok(format!("{}{}", deployment::REMOVED, deployment::group(name)?).parse()?)
 }
 
 /// Fails if the record with this definition has the format of a later release.

@@ -60,7 +60,8 @@ pub(crate) struct Args {
     /// Maximum time between SIGTERM and SIGKILL for each task [default: its own grace period]
     #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
     grace: Option<Duration>,
-    /// Remove the agent from the cluster when its tasks have ended. With --wait, their kept files are stored first
+    /// Remove the agent from the cluster when its tasks have ended. If tasks of deployed programs may keep files there, this
+    /// implies --wait
     #[arg(long)]
     gone: bool,
     /// Wait until the agent is empty and the kept files of its tasks are stored, and print what the drain waits for.
@@ -71,8 +72,8 @@ pub(crate) struct Args {
 
 impl Args {
     /// Returns true if this command removes the agent. The master would do so before the kept files are stored.
-    fn removes_after_waiting(&self) -> bool {
-        self.gone && self.wait && !self.force
+    fn removes_after_waiting(&self, has_files: bool) -> bool {
+        self.gone && !self.force && (self.wait || has_files)
     }
 }
 
@@ -95,11 +96,13 @@ pub(crate) async fn run(args: &Args, client: &Client, operator: &Operator) -> Re
             bail!("nothing was changed: allow other agents first, with `tepui services edit APP`");
         }
     }
-    operator.call("DRAIN_AGENT", call(args, &id)).await?;
+    let has_files = args.gone && may_keep_files(client, &agent).await?;
+    let removes_later = args.removes_after_waiting(has_files);
+    operator.call("DRAIN_AGENT", call(args, &id, args.gone && !removes_later)).await?;
     output::line(&format!("draining {id}"))?;
-    if args.wait {
+    if args.wait || removes_later {
         wait(args, client, &agent).await?;
-        if args.removes_after_waiting() {
+        if removes_later {
             operator.call("MARK_AGENT_GONE", json!({"agent_id": {"value": id}})).await?;
         }
         output::line(&format!("{id} is drained"))?;
@@ -107,9 +110,8 @@ pub(crate) async fn run(args: &Args, client: &Client, operator: &Operator) -> Re
     Ok(ExitCode::SUCCESS)
 }
 
-fn call(args: &Args, id: &str) -> Value {
+fn call(args: &Args, id: &str, mark_gone: bool) -> Value {
     let time = |time: Duration| json!({"seconds": time.as_secs(), "nanos": time.subsec_nanos()});
-    let mark_gone = args.gone && !args.removes_after_waiting();
     let mut call = json!({"agent_id": {"value": id}, "mark_gone": mark_gone});
     if let Some(grace) = args.grace {
         call["max_grace_period"] = time(grace);
@@ -240,14 +242,29 @@ async fn repeat<T>(ask: impl AsyncFn() -> client::Result<T>) -> Result<T> {
     }
 }
 
-/// Returns what still runs on an agent, and what its end waits for.
-async fn left(client: &Client, agent_id: &AgentId) -> Result<Vec<String>> {
+/// Returns true if an agent runs tasks of deployed programs, or has kept files that are not stored yet.
+async fn may_keep_files(client: &Client, agent: &AgentSummary) -> Result<bool> {
+    let tasks = tasks_on(client, &agent.agent_id).await?;
+    let owners = by_framework(&tasks, &agent.agent_id);
+    let frameworks = client.frameworks().await?;
+    let launchers = frameworks.iter().filter(|it| program_of(it).is_some());
+    let runs_tasks =
+        launchers.filter_map(|it| it.info.id.as_ref()).any(|id| owners.contains_key(&id));
+    Ok(runs_tasks || !Box::pin(reading_files(client, agent, &[])).await?.is_empty())
+}
+
+async fn tasks_on(client: &Client, agent_id: &AgentId) -> Result<Vec<TaskSummary>> {
     let message = GetTasks {
         framework_id: None,
         ended: false,
         select: TaskSelection { agent_id: Some(agent_id.clone()), ..TaskSelection::default() },
     };
-    let tasks = repeat(async || client.ask(message.clone()).await).await?;
+    repeat(async || client.ask(message.clone()).await).await
+}
+
+/// Returns what still runs on an agent, and what its end waits for.
+async fn left(client: &Client, agent_id: &AgentId) -> Result<Vec<String>> {
+    let tasks = tasks_on(client, agent_id).await?;
     let frameworks = repeat(async || client.frameworks().await).await?;
     let mut left = Vec::new();
     for (id, tasks) in by_framework(&tasks, agent_id) {
@@ -314,12 +331,16 @@ mod tests {
     #[test]
     fn master_keeps_an_agent_whose_files_the_command_awaits() {
         use clap::{Args as _, FromArgMatches as _};
-        for (line, is_removed_by_master) in
-            [("n1 --gone", true), ("n1 --gone --wait", false), ("n1 --gone --wait --force", true)]
-        {
+        for (line, has_files, removes_later) in [
+            ("n1", true, false),
+            ("n1 --gone", false, false),
+            ("n1 --gone", true, true),
+            ("n1 --gone --wait", false, true),
+            ("n1 --gone --wait --force", true, false),
+        ] {
             let command = Args::augment_args(clap::Command::new("drain").no_binary_name(true));
             let args = Args::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap();
-            assert_eq!(call(&args, "S1")["mark_gone"], is_removed_by_master, "{line}");
+            assert_eq!(args.removes_after_waiting(has_files), removes_later, "{line}");
         }
     }
 

@@ -57,6 +57,20 @@ pub trait Infallible {
 
 impl<T> Infallible for Returned<T> {}
 
+/// Has a constant that describes the state `T`.
+pub struct State<T>(PhantomData<T>);
+
+impl<T: Sync> State<T> {
+    pub const HAS_CELL: bool = false;
+}
+
+/// The constant of [`State`] for all other types.
+pub trait NotSync {
+    const HAS_CELL: bool = true;
+}
+
+impl<T> NotSync for State<T> {}
+
 /// A returned value. `(&&&&&Outcome(&value)).error_text()` describes it if it is an `Err`.
 pub struct Outcome<'a, T>(pub &'a T);
 

@@ -104,7 +104,7 @@ pub(super) async fn serve(app: App, options: &HostOptions) -> Result {
         Error::new(format!("{error:?}: choose another address, such as --listen=127.0.0.1:8001"))
     })?;
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    let builder = Node::builder().workers(1 + workers).substitute_workers();
+    let builder = Node::builder().workers(1 + workers).substitute_workers().shed_load();
     let (name, url) = (app.name.clone(), format!("http://{}", port.address()?));
     // The first poll installs the handler. Without one, the kernel discards a SIGTERM for process 1 of a container.
     let opened = tokio::select! {

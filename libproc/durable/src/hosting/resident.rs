@@ -66,7 +66,7 @@ pub(super) async fn serve_deployed(app: App, host: DeployedHost) -> Result {
     let opened = instance.settings.place().open(&app.name, Purpose::Serve).await?;
     let database = opened.database().cloned();
     let workers = worker_count(cpus, available_parallelism().map_or(1, usize::from));
-    let builder = Node::builder().workers(1 + workers).substitute_workers();
+    let builder = Node::builder().workers(1 + workers).substitute_workers().shed_load();
     let node = instance.bind_with(builder).await?;
     let check = match instance.settings.force {
         true => Check::Skipped,
@@ -360,12 +360,6 @@ impl Resident {
             kinds.await_indexes(store).await;
         }
         let level = store.level();
-        if level < Level::LATEST {
-            tracing::info!(
-                "the store of {name} has level {level}, which earlier builds can serve. Once you need no rollback, run \
-                 `tepui actors raise-level {name}`, or this program with --raise-level"
-            );
-        }
         if let Some(database) = self.database.as_ref().filter(|_| level >= Level::Three) {
             database.guard_leases().await;
         }

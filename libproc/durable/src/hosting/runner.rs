@@ -38,7 +38,8 @@ use attempt::Attempt;
 use fleet::Fleet;
 use queue::{Action, Progress, Queue};
 
-pub(crate) use disk::Disk;
+pub use disk::Disk;
+pub use guard::is_available as can_start_guards;
 #[cfg(feature = "test")]
 pub use machine::Machine;
 pub(crate) use site::Site;

@@ -153,6 +153,12 @@ impl<A> Cx<A> {
         self.inner.effects.borrow_mut().push(Effect::Stop(name.into()));
     }
 
+    /// Lets a file expire that a task of this entity has [kept](crate::guide::tasks#results). If several of its tasks have
+    /// returned this address, release it once for each. No effect on the files of other entities.
+    pub fn release_file(&self, address: impl Into<String>) {
+        self.inner.effects.borrow_mut().push(Effect::Release(address.into()));
+    }
+
     /// Removes the timer, step or task with this [name](Post::named). No effect if there is none, or if its
     /// message has left for another entity. A running attempt continues unless its step is `cancellable`, and its
     /// result is discarded.
@@ -302,7 +308,12 @@ fn arguments(name: &str, fields: &(impl Serialize + DeserializeOwned)) -> Encode
 }
 
 /// Begins a method with `&self`.
-pub fn read<A: Entity>(_: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
+pub fn read<A: Entity>(state: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
+    scope.forbid_changes(state);
+    begin(scope)
+}
+
+fn begin<A: Entity>(scope: &mut Scope<'_, A>) -> Cx<A> {
     let (key, now_ms, context) = scope.surroundings();
     let open = scope.open_promises().filter(|ids| !ids.is_empty());
     let inner = Inner {
@@ -323,7 +334,7 @@ pub fn read<A: Entity>(_: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
 
 /// Begins a method with `&mut self`.
 pub fn change<A: Entity>(state: &A, scope: &mut Scope<'_, A>) -> Cx<A> {
-    let mut cx = read(state, scope);
+    let mut cx = begin(scope);
     cx.inner.before = Some(scope.state_before(state));
     cx
 }

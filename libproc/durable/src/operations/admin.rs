@@ -27,7 +27,7 @@ use futures_util::future::LocalBoxFuture;
 
 pub use answering::Admin;
 pub(crate) use answering::Backing;
-pub use backup::save;
+pub use backup::{Saved, save};
 pub use database::DatabaseReport;
 pub use error::AdminError;
 pub use host::Host;

@@ -1,7 +1,9 @@
 //! The files of backups, for `tepui actors` and for the options of the executable.
 
+pub(crate) mod attachments;
+
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, BufReader, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
 use entities::{AdminError, Store};
@@ -23,6 +25,8 @@ const COMPRESSED: [(&[u8], &str); 5] = [
 pub struct Backup {
     program: String,
     path: PathBuf,
+    /// Offset of the kept files. `None`: it has none.
+    files_at: Option<u64>,
     /// The copy of a backup that came through a pipe.
     _copy: Option<NamedTempFile>,
 }
@@ -94,7 +98,38 @@ impl Backup {
         let path = copy.as_ref().map_or(file, NamedTempFile::path).to_owned();
         let mut reader = SnapshotReader::open(&path).map_err(|error| unreadable(&path, error))?;
         reader.try_for_each(|entry| entry.map(drop))?;
-        Ok(Backup { program: reader.info().cluster.clone(), path, _copy: copy })
+        let (program, mut files_at) = (reader.info().cluster.clone(), None);
+        if let Some(mut input) = reader.into_attachments() {
+            let start = input.stream_position()?;
+            let mut files = attachments::Reader::new(input)?;
+            while files.next(|| Ok(io::sink()))?.is_some() {
+                files_at = Some(start);
+            }
+        }
+        Ok(Backup { program, path, files_at, _copy: copy })
+    }
+
+    /// Calls `store` with the name and a temporary copy of each kept file.
+    ///
+    /// # Errors
+    /// If a file cannot be read or stored.
+    pub async fn restore_files(
+        &self,
+        mut store: impl AsyncFnMut(&str, &Path) -> io::Result<()>,
+    ) -> Result {
+        let Some(start) = self.files_at else { return Ok(()) };
+        let restored = async {
+            let mut input = BufReader::new(File::open(&self.path)?);
+            input.seek(io::SeekFrom::Start(start))?;
+            let mut files = attachments::Reader::new(input)?;
+            while let Some((address, copy)) = files.next(NamedTempFile::new)? {
+                store(address.rsplit('/').next().unwrap_or_default(), copy.path()).await?;
+            }
+            io::Result::Ok(())
+        };
+        let failed =
+            |error| format!("could not restore the kept files of {}: {error}", self.program);
+        restored.await.map_err(|error| Error::new(failed(error)))
     }
 
     /// Returns the file for [`Store::restore_file`].

@@ -64,6 +64,11 @@ impl Note {
         self.copies.set(99);
     }
 
+    pub fn sneak_and_fail(&self) -> Result<(), Failure> {
+        self.copies.set(99);
+        Err(Failure::conflict("as requested"))
+    }
+
     pub fn erase(&self, cx: &Cx<Self>) -> u32 {
         cx.delete();
         7
@@ -197,9 +202,16 @@ fn too_large_a_post_fails_the_call_with_its_reason() {
 }
 
 #[test]
-fn change_through_a_shared_reference_fails_in_debug_builds() {
+fn change_through_a_shared_reference_fails() {
     notes().test(async |test| {
-        assert_eq!(test.get::<Note>("a").sneak().await.is_err(), cfg!(debug_assertions));
+        let note = test.get::<Note>("a");
+        // Debug builds check small states in a further way.
+        for size in [0, 100_000] {
+            note.write("x".repeat(size)).await?;
+            assert!(note.sneak().await.is_err());
+            assert_eq!(note.sneak_and_fail().await.unwrap_err().status(), 500);
+            assert_eq!(note.get().await?.copies.get(), 0);
+        }
         Ok(())
     });
 }

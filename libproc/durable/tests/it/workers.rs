@@ -172,7 +172,7 @@ fn step_without_workers_is_failed_work_until_one_starts_or_it_is_cancelled() {
         let fail = async |exit: Exit| {
             let id = app.store().task_ids("", 1).await.unwrap().remove(0);
             let exit = values::encode(&exit, values::Purpose::Reply).unwrap();
-            assert!(app.store().report_task(&id, None, Some(exit)).await);
+            assert!(app.store().report_task(&id, None, Some(exit), Vec::new()).await);
             app.pass(5 * SECOND).await;
         };
         let frame = app.get::<Frame>("a");

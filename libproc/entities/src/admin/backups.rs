@@ -1,5 +1,6 @@
 //! Saves a store as a snapshot, and restores it. Files are streamed, so a store need not fit into memory.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
 
@@ -9,6 +10,7 @@ use state::{Change, Entry, Scan, Snapshot, SnapshotInfo, SnapshotReader, Snapsho
 use tokio::time::sleep;
 
 use crate::admin::overview::loaded;
+use crate::forms::kept::{KEPT, Ledger};
 use crate::forms::level::{LEVEL, Level, MARKERS, is_marker, number_in};
 use crate::forms::record::{RECORDS, set};
 use crate::host::store::Store;
@@ -57,16 +59,39 @@ impl Store {
     /// Writes the file of a [snapshot](Store::snapshot) to `output`, without holding it in memory. `program` becomes
     /// its [`cluster`](SnapshotInfo::cluster). Blocks the thread while it writes.
     ///
+    /// Unlike the backups of commands, this one lacks the files that tasks have kept.
+    ///
     /// # Errors
     /// [`AdminError`] if the store cannot be read or is blank, or `output` cannot be written.
     pub async fn save(&self, program: &str, output: impl Write) -> Result<(), AdminError> {
+        self.save_with(program, output, false).await.map(drop)
+    }
+
+    /// Like [`save`](Store::save). With `attaches`, returns the addresses of the kept files that the caller must append.
+    /// `None`: the file is complete.
+    #[doc(hidden)]
+    pub async fn save_with(
+        &self,
+        program: &str,
+        output: impl Write,
+        attaches: bool,
+    ) -> Result<Option<BTreeSet<String>>, AdminError> {
+        let had_files = attaches && self.has_kept_files().await?;
         let mut scan = self.scan().await?;
-        let mut writer =
-            SnapshotWriter::new(output, &info_of(program), scan.count).map_err(of_file)?;
+        let has_files = had_files || attaches && self.has_kept_files().await?;
+        let begin = if has_files { SnapshotWriter::with_attachments } else { SnapshotWriter::new };
+        let mut writer = begin(output, &info_of(program), scan.count).map_err(of_file)?;
+        let mut notes = BTreeMap::new();
         while let Some(entry) = scan.entries.try_next().await? {
             writer.add(&entry).map_err(of_file)?;
+            if has_files && entry.name.starts_with(KEPT) {
+                notes.insert(entry.name.clone(), entry);
+            }
         }
-        writer.finish().map(drop).map_err(of_file)
+        writer.finish().map_err(of_file)?;
+        let mut ledger = Ledger::default();
+        notes.into_values().try_for_each(|note| ledger.add(note))?;
+        Ok(has_files.then(|| ledger.finish()))
     }
 
     /// Fills a store that is blank or has no entities from a [snapshot](Store::snapshot). If this is cut off, a

@@ -7,6 +7,7 @@ pub(crate) mod exporting;
 pub(crate) mod failed_posts;
 pub(crate) mod finding;
 mod health;
+mod kept;
 pub(crate) mod levels;
 pub(crate) mod overview;
 pub(crate) mod pending;

@@ -192,20 +192,21 @@ impl Store {
         })
     }
 
-    /// Tells the entity of a task that an attempt has begun, or that the task has ended with this encoded reply.
-    /// Returns true once that is stored, or if the task no longer exists.
+    /// Tells the entity of a task that an attempt has begun, or that the task has ended with this encoded reply and has
+    /// kept these files. Returns true once that is stored, or if the task no longer exists.
     pub async fn report_task(
         &self,
         id: &str,
         begun: Option<BegunAttempt>,
         exit: Option<Vec<u8>>,
+        files: Vec<String>,
     ) -> bool {
         let Starter(kind, key, _) = match self.starter_of(id).await {
             Ok(Some(starter)) => starter,
             other => return other.is_ok(),
         };
-        let report =
-            ReportTask { key: key.clone(), id: id.to_owned(), begun, exit: exit.map(Into::into) };
+        let exit = exit.map(Into::into);
+        let report = ReportTask { key: key.clone(), id: id.to_owned(), begun, exit, files };
         let router = self.entity_store().router(self.node(), kind);
         router.ask_host_of(&key, report, Instant::now() + REPORT).await.is_ok()
     }

@@ -27,8 +27,8 @@ pub(crate) const MARKERS: [&str; 2] =
 
 /// The oldest release whose builds can serve a store. Hosts write only what that release can read.
 ///
-/// A new store has the latest level. That of an existing one rises when its program declares a feature that the level
-/// lacks, or with [`Store::raise_level`](crate::Store::raise_level). It never falls.
+/// A new store has the latest level. A host raises that of an existing one as soon as no host of an earlier release
+/// runs, and so does [`Store::raise_level`](crate::Store::raise_level). It never falls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Level {

@@ -5,6 +5,7 @@ pub(crate) mod defaults;
 pub(crate) mod fingerprint;
 pub(crate) mod index;
 pub(crate) mod json;
+pub(crate) mod kept;
 pub(crate) mod key;
 pub(crate) mod level;
 pub(crate) mod lost_values;

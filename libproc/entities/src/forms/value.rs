@@ -27,6 +27,26 @@ pub fn encode<T: Serialize + DeserializeOwned>(
     values::encode(value, purpose).map_err(|error| invalid(subject, &error))
 }
 
+/// Returns the copy of an argument that another node would decode, and its encoding.
+pub(crate) fn copy<T: Serialize + DeserializeOwned>(
+    subject: &dyn Display,
+    value: &T,
+) -> Result<(T, Vec<u8>), AskError> {
+    values::copy(value, Purpose::Arguments).map_err(|error| invalid(subject, &error))
+}
+
+/// Returns a reply as Rust code on another node would receive it.
+pub(crate) fn reply_as_sent<T: Serialize + DeserializeOwned>(reply: &T) -> Result<T, AskError> {
+    let copy = || values::copy(reply, Purpose::Reply);
+    match catch_unwind(AssertUnwindSafe(copy)) {
+        Ok(Ok((copy, _))) => Ok(copy),
+        _ => {
+            let json = json_reply(values::write_json(reply))?;
+            Err(require_value(&json).err().unwrap_or(AskError::Undecodable))
+        }
+    }
+}
+
 /// Encodes the reply to a call. A reply that does not round-trip is encoded as JSON, which suffices for HTTP clients.
 pub(crate) fn encode_for_caller<T: Serialize + DeserializeOwned>(reply: &T) -> Encoded {
     encode_or_json(reply, values::encode_with_json)
@@ -98,9 +118,8 @@ impl Level {
             return Ok(());
         }
         Err(AskError::InvalidValue(Box::new(format!(
-            "{subject} needs a store of level {needed}, and this one has level {self}: run \
-             `tepui actors raise-level NAME`, or the program with `--raise-level`. Builds of earlier releases can then \
-             no longer serve it"
+            "{subject} needs a store of level {needed}, and this one has level {self} while a host of an earlier \
+             release runs: try again when the upgrade has finished"
         ))))
     }
 

@@ -258,7 +258,8 @@ impl Store {
         self.entity_store().needed_level.raise(level);
     }
 
-    /// Sets the level at which a new store begins. Call this before the first kind is hosted.
+    /// Sets the level at which a new store begins, and to which this host raises another one. Call this before the first
+    /// kind is hosted.
     #[doc(hidden)]
     #[must_use]
     pub fn starting_at(self, level: Level) -> Store {
@@ -391,7 +392,7 @@ impl Store {
             },
             is_exclusive: self.is_exclusive(),
         };
-        self.need_level(kind::needed_level::<A>());
+        self.need_level(self.entity_store().level_of_new_store());
         self.spawn_host(kind)?;
         Ok(Entities::of(&self.node))
     }
@@ -452,7 +453,7 @@ impl Store {
             sleep(READY).await;
         }
         // A kind may have been added since the lease began. After an error, the next renewal raises the level.
-        if self.level() < self.entity_store.needed_level.get() {
+        if self.entity_store.awaits_level() {
             let _ = self.entity_store.settle_level().await;
         }
     }

@@ -169,9 +169,11 @@ pub(crate) fn check_values(level: Level, effects: &[Effect]) -> Result<(), AskEr
         }
         Effect::Promise { .. } => level.require(Level::Three, &"a promise"),
         Effect::Stop(_) => level.require(Level::Four, &"`cx.stop`"),
-        Effect::Publish { .. } | Effect::Resolve { .. } | Effect::Cancel(_) | Effect::Delete => {
-            Ok(())
-        }
+        Effect::Publish { .. }
+        | Effect::Resolve { .. }
+        | Effect::Cancel(_)
+        | Effect::Release(_)
+        | Effect::Delete => Ok(()),
     })
 }
 
@@ -261,7 +263,11 @@ pub(crate) fn check_effects(level: Level, effects: &[Effect]) -> Result<Growth, 
             Effect::Promise { reply, .. } => {
                 growth.add(WorkKind::Promise, FIXED_BYTES + reply.len(), level)
             }
-            Effect::Keep(_) | Effect::Stop(_) | Effect::Delete | Effect::Refuse(_) => {}
+            Effect::Keep(_)
+            | Effect::Stop(_)
+            | Effect::Release(_)
+            | Effect::Delete
+            | Effect::Refuse(_) => {}
         }
     }
     if !has_few_small_posts && (posts > POSTS_MAX || post_bytes > POST_BYTES_MAX) {

@@ -14,6 +14,7 @@ use libproc::__private::refuse;
 use libproc::{AskError, Wire};
 use values::Purpose;
 
+use crate::forms::kept::Note;
 use crate::forms::key::escape;
 use crate::forms::pending::{Pending, Release};
 use crate::forms::post::Continuation;
@@ -66,6 +67,11 @@ impl<A: Entity> Scope<'_, A> {
         self.inner.journal.current_state(|| checkpoint(state))
     }
 
+    /// Makes the current method fail if it changes the state.
+    pub fn forbid_changes(&mut self, state: &A) {
+        self.inner.handler.audit().begin_read(state);
+    }
+
     /// Runs `act` once everything so far is stored.
     pub fn when_stored(&mut self, act: impl FnOnce() + Send + 'static) {
         self.inner.hold(self.ctx, |_, _| act());
@@ -109,7 +115,9 @@ impl<A: Entity> Scope<'_, A> {
                     }
                 }
             }
-            self.inner.handler.audit().accept(state);
+            if before.is_some() {
+                self.inner.handler.audit().accept(state);
+            }
         }
         self.inner.handler.set_returned(Some(returned.unwrap_or_else(|error| refuse(error))));
     }
@@ -148,7 +156,12 @@ impl<A: Entity> Scope<'_, A> {
         before: Option<&[u8]>,
         effects: Vec<Effect>,
     ) -> Result<(), AskError> {
-        check_values(self.inner.site.store().level(), &effects)?;
+        let store = self.inner.site.store();
+        check_values(store.level(), &effects)?;
+        // Below level 4, a late reply would create the entity again.
+        if store.awaits_level() && effects.iter().any(|effect| matches!(effect, Effect::Delete)) {
+            return Err(AskError::Busy);
+        }
         let after = self.state_after(state, before, &effects)?;
         self.admit(
             before.zip(after.as_ref()).map(|(before, after)| (before.len(), after.len())),
@@ -176,6 +189,7 @@ impl<A: Entity> Scope<'_, A> {
                     self.inner.journal.cancel_disconnect_posts(&name);
                 }
                 Effect::Stop(name) => self.inner.stop_task(&name::of_given(&name)),
+                Effect::Release(address) => self.inner.journal.note_file(&Note::Released(address)),
                 Effect::Keep(event) => {
                     has_changed = true;
                     self.inner.keep_encoded(

@@ -70,7 +70,15 @@ protocol! {
         /// Replies when the entity's entries in all indexes are stored.
         message Reindex { key: String } -> ();
         /// Passes on the start of an attempt of a task, or its encoded end, or both. Replies when that is stored.
-        message ReportTask { key: String, id: String, begun: Option<BegunAttempt>, exit: Option<ByteBuf> } -> ();
+        /// `files` has the addresses of the files that the task has kept.
+        message ReportTask {
+            key: String,
+            id: String,
+            begun: Option<BegunAttempt>,
+            exit: Option<ByteBuf>,
+            #[serde(default)]
+            files: Vec<String>,
+        } -> ();
         /// A request about the step with this idempotency key, from the worker whose task has this id. It may be
         /// repeated.
         message Work { key: String, step: String, worker: String, request: FromWorker } -> ToWorker;

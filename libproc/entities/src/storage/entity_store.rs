@@ -34,7 +34,7 @@ pub(crate) struct EntityStore {
     pub(crate) urgent: Arc<dyn Storage>,
     /// See [`EntityStore::level`].
     pub(crate) level: Arc<SharedLevel>,
-    /// Highest level that the kinds of this node [need](crate::instance::kind::needed_level).
+    /// Level to which this node raises the store. Unknown until it hosts a kind.
     pub(crate) needed_level: SharedLevel,
     /// See [`Store::starting_at`](crate::Store::starting_at).
     pub(crate) first_level: SharedLevel,

@@ -11,6 +11,7 @@ use libproc::__private::after_value;
 use serde_bytes::ByteBuf;
 use state::{Change, Storage, StorageError, Version};
 
+use crate::forms::kept::{self, Note};
 use crate::forms::level::Level;
 use crate::forms::pending::{Pending, PendingId};
 use crate::forms::record::{Names, Owner, Record, decode, encode, read, set};
@@ -435,8 +436,17 @@ impl EntityStore {
         others: &[Change],
         mut erase: Option<Erase>,
     ) -> Result<bool, StorageError> {
+        let mut others = others.to_vec();
+        if erase == Some(Erase::All) {
+            let notes = kept::prefix_of(names);
+            if others.iter().any(|change| change.name().starts_with(&notes))
+                || !self.storage.names_after(&notes, "", 1).await?.is_empty()
+            {
+                others.push(Note::Deleted.addition(names, record.epoch, u64::MAX));
+            }
+        }
         loop {
-            let (mut changes, mut later) = (others.to_vec(), Vec::new());
+            let (mut changes, mut later) = (others.clone(), Vec::new());
             if let Some(replies) = erase {
                 later = Box::pin(self.erase_batches(replies, names, &mut changes)).await?;
                 // Batches in the commit may expire before it, so another attempt reads them again.

@@ -43,6 +43,11 @@ impl EntityStore {
         self.level.get()
     }
 
+    /// Returns true while a host of an earlier release keeps this one from raising the level.
+    pub(crate) fn awaits_level(&self) -> bool {
+        self.level() < self.needed_level.get()
+    }
+
     pub(crate) fn level_of_new_store(&self) -> Level {
         self.first_level.known().unwrap_or(Level::LATEST)
     }
@@ -170,7 +175,7 @@ impl EntityStore {
         Ok(changes)
     }
 
-    /// Learns and records the level, and raises it if the hosted kinds need that and no earlier host runs.
+    /// Learns and records the level, and raises it if this node is a host and no earlier host runs.
     pub(crate) async fn settle_level(&self) -> Result<(), AdminError> {
         self.advance_level(self.needed_level.get()).await.map(drop)
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ring::digest::{Context, SHA256};
 
-use super::{MAGIC, Snapshot, SnapshotError, SnapshotInfo, VERSION};
+use super::{MAGIC, Snapshot, SnapshotError, SnapshotInfo, VERSION, WITH_ATTACHMENTS};
 use crate::{Entry, Version};
 
 /// Writes the file of a [`Snapshot`].
@@ -23,10 +23,22 @@ impl<W: Write> SnapshotWriter<W> {
     /// # Errors
     /// When `output` cannot be written.
     pub fn new(output: W, info: &SnapshotInfo, count: u64) -> io::Result<SnapshotWriter<W>> {
+        SnapshotWriter::begin(output, VERSION, info, count)
+    }
+
+    /// Like [`new`](SnapshotWriter::new), for a file to which the caller appends further data.
+    ///
+    /// # Errors
+    /// When `output` cannot be written.
+    pub fn with_attachments(output: W, info: &SnapshotInfo, count: u64) -> io::Result<Self> {
+        SnapshotWriter::begin(output, WITH_ATTACHMENTS, info, count)
+    }
+
+    fn begin(output: W, version: u32, info: &SnapshotInfo, count: u64) -> io::Result<Self> {
         let info = rmp_serde::to_vec_named(info).map_err(io::Error::other)?;
         let mut writer = SnapshotWriter { output, sum: Context::new(&SHA256), left: count };
         let length = (info.len() as u32).to_le_bytes();
-        writer.put(&[MAGIC, &VERSION.to_le_bytes(), &length, &info, &count.to_le_bytes()])?;
+        writer.put(&[MAGIC, &version.to_le_bytes(), &length, &info, &count.to_le_bytes()])?;
         Ok(writer)
     }
 
@@ -74,6 +86,7 @@ pub struct SnapshotReader<R> {
     info: SnapshotInfo,
     /// Number of variables that were not read yet. `None`: the iterator has ended.
     left: Option<u64>,
+    has_attachments: bool,
 }
 
 impl SnapshotReader<BufReader<File>> {
@@ -93,13 +106,14 @@ impl<R: Read> SnapshotReader<R> {
     /// When `input` cannot be read, or is not a snapshot of a known version.
     pub fn new(input: R) -> Result<SnapshotReader<R>, SnapshotError> {
         let (sum, info) = (Context::new(&SHA256), SnapshotInfo::default());
-        let mut reader = SnapshotReader { input, sum, info, left: None };
+        let mut reader = SnapshotReader { input, sum, info, left: None, has_attachments: false };
         let magic = reader.up_to(MAGIC.len() as u64)?;
         if magic.is_empty() || !MAGIC.starts_with(&magic) {
             return Err(SnapshotError::Foreign);
         }
         let version = u32::from_le_bytes(reader.array()?);
-        if version > VERSION {
+        reader.has_attachments = version == WITH_ATTACHMENTS;
+        if version > VERSION && !reader.has_attachments {
             return Err(SnapshotError::Version(version));
         }
         let length = u32::from_le_bytes(reader.array()?);
@@ -112,6 +126,12 @@ impl<R: Read> SnapshotReader<R> {
     /// Returns the description.
     pub fn info(&self) -> &SnapshotInfo {
         &self.info
+    }
+
+    /// Returns the input, which is at the [attachments](SnapshotWriter::with_attachments) once the iterator has ended.
+    /// `None`: the file has none.
+    pub fn into_attachments(self) -> Option<R> {
+        self.has_attachments.then_some(self.input)
     }
 
     /// Reads all remaining variables.
@@ -152,7 +172,8 @@ impl<R: Read> SnapshotReader<R> {
 
     fn check_end(&mut self) -> Result<(), SnapshotError> {
         let expected = self.sum.clone().finish();
-        match self.array::<32>()?[..] == *expected.as_ref() && self.up_to(1)?.is_empty() {
+        let is_intact = self.array::<32>()?[..] == *expected.as_ref();
+        match is_intact && (self.has_attachments || self.up_to(1)?.is_empty()) {
             true => Ok(()),
             false => Err(SnapshotError::Damaged),
         }

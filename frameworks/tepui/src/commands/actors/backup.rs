@@ -12,10 +12,11 @@ use archives::{Access, OutputFile, Shown};
 use entities::{AdminError, Condition};
 
 use super::deployed::{Apps, Member};
+use super::kept_files::KeptFiles;
 use super::way::{self, Need, Way, WayFlags};
 use crate::output::{self, Existing};
 
-/// Saves all entities and posts of a program, as they are at one moment. The program continues.
+/// Saves all entities, posts and kept files of a program, as they are at one moment. The program continues.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -70,8 +71,9 @@ pub(super) async fn backup(args: &BackupArgs) -> Result<()> {
         true => Existing::Replaced,
         false => Existing::Kept,
     };
+    let files = KeptFiles::of(&args.way)?;
     let way = way::find(&args.way, &args.program, Need::Read).await?;
-    let saved = save(&way, &args.program, &args.file, existing).await;
+    let saved = save(&way, &files, args, existing).await;
     way.leave(saved).await
 }
 
@@ -88,15 +90,23 @@ impl Write for Counted {
     }
 }
 
-async fn save(way: &Way, name: &str, path: &Path, existing: Existing) -> Result<()> {
+async fn save(
+    way: &Way,
+    files: &KeptFiles<'_>,
+    args: &BackupArgs,
+    existing: Existing,
+) -> Result<()> {
+    let (name, path) = (&args.program, &*args.file);
+    let copy = async |address: &str, to: &mut dyn Write| files.copy(address, to).await;
     let mut file = Counted(output::create(path, Access::Private, existing)?, 0);
-    match admin::save(way.program()?, BufWriter::new(&mut file)).await {
+    let backup = match admin::save(way.program()?, BufWriter::new(&mut file), copy).await {
         Err(admin::AdminError::Output(why)) => bail!("could not write {}: {why}", Shown(path)),
         saved => saved?,
-    }
+    };
     let Counted(file, bytes) = file;
     let is_stdout = file.is_stdout();
     file.finish().map_err(|error| output::not_written(path, &error))?;
+    backup.check_complete().map_err(anyhow::Error::msg)?;
     let source = way.place.as_ref().map(|place| format!(" from {place}")).unwrap_or_default();
     let saved = format!("saved {name} ({bytes} bytes){source}");
     match is_stdout {
@@ -153,6 +163,7 @@ pub(super) async fn restore(args: &RestoreArgs) -> Result<()> {
         let (member, apps) = (way.member()?, way.deployed.as_ref().map(|deployed| &deployed.apps));
         match (member.condition().await, &backup) {
             (Condition::Blank | Condition::Serving(_), Some(backup)) => {
+                KeptFiles::of(&args.way)?.restore(backup).await?;
                 load(member, apps, backup).await?
             }
             (Condition::Serving(_), None) => {

@@ -6,6 +6,7 @@ mod deploy;
 mod deployed;
 mod entity;
 mod gateway;
+mod kept_files;
 mod keys;
 mod level;
 mod listed;

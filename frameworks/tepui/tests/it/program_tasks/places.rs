@@ -212,4 +212,8 @@ fn table_holds_on_a_cluster() {
         member.run("tepui explain pipeline/job/no-file"),
         "has failed: could not keep"
     );
+    member.run("tepui actors backup pipeline saved");
+    let kept =
+        member.run("./pipeline --store=copy --restore=saved >&2 && cat copy.tasks/*/ca978112*");
+    assert_eq!(kept, "a");
 }

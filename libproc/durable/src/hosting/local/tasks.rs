@@ -8,9 +8,10 @@ use tempfile::NamedTempFile;
 
 use super::open;
 use crate::hosting::app::App;
+use crate::hosting::runner::Disk;
 use crate::hosting::startup::Command;
 use crate::methods::error::{Error, Result};
-use crate::operations::admin::{AdminError, Answers, save};
+use crate::operations::admin::{AdminError, Answers, Saved, save};
 use crate::operations::backup::{Backup, is_stream};
 use crate::operations::database::Database;
 use crate::operations::place::{Place, Purpose, STORE_VARIABLE};
@@ -30,12 +31,13 @@ pub(super) async fn backup(app: &App, command: &Command, file: &Path) -> Result 
     command.store.check_differs_from(file)?;
     let (name, replaces) = (&app.name, Backup::replaces(file, command.force)?);
     let program = super::admin::reach(app, &command.store, Purpose::Read).await?;
-    match write(&*program, file, replaces).await {
+    let saved = match write(&*program, Disk::beside(&command.store), file, replaces).await {
         Err(AdminError::Output(why)) => {
             return Err(Error::new(format!("could not write {}: {why}", file.display())));
         }
         written => written?,
-    }
+    };
+    saved.check_complete().map_err(Error::new)?;
     match is_stream(file) {
         true => eprintln!("saved {name} from {}", command.store),
         false => println!("saved {name} from {} to {}", command.store, file.display()),
@@ -46,22 +48,28 @@ pub(super) async fn backup(app: &App, command: &Command, file: &Path) -> Result 
 /// Writes a backup. An ordinary file appears only when it is complete, and only its owner can read it.
 async fn write(
     program: &dyn Answers,
+    disk: Option<Disk>,
     file: &Path,
     replaces: bool,
-) -> std::result::Result<(), AdminError> {
+) -> std::result::Result<Saved, AdminError> {
+    let advice = "its kept files are on a cluster: use `tepui actors backup`";
+    let copy = async |address: &str, to: &mut dyn Write| {
+        disk.as_ref().ok_or_else(|| io::Error::other(advice))?.copy(address, to)
+    };
     let failed = |error: io::Error| AdminError::Output(error.to_string());
     if is_stream(file) {
-        return save(program, BufWriter::new(stream(file).map_err(failed)?)).await;
+        return save(program, BufWriter::new(stream(file).map_err(failed)?), copy).await;
     }
     let path = file.canonicalize().or_else(|_| std::path::absolute(file)).map_err(failed)?;
     let directory = path.parent().unwrap_or(&path);
     let draft = NamedTempFile::new_in(directory).map_err(failed)?;
-    save(program, BufWriter::new(draft.as_file())).await?;
+    let saved = save(program, BufWriter::new(draft.as_file()), copy).await?;
     draft.as_file().sync_all().map_err(failed)?;
     let placed = if replaces { draft.persist(&path) } else { draft.persist_noclobber(&path) };
     placed.map_err(|refused| failed(refused.error))?;
     // A directory without read permission cannot be synced.
-    File::open(directory).map_or(Ok(()), |directory| directory.sync_all()).map_err(failed)
+    File::open(directory).map_or(Ok(()), |directory| directory.sync_all()).map_err(failed)?;
+    Ok(saved)
 }
 
 fn stream(file: &Path) -> io::Result<Box<dyn Write>> {
@@ -79,6 +87,13 @@ fn stream(file: &Path) -> io::Result<Box<dyn Write>> {
 pub(super) async fn restore(app: &App, place: &Place, file: &Path) -> Result {
     let backup = Backup::read(file, &app.name)?;
     let (_node, store, mut opened) = open(app, place, Purpose::Create).await?;
+    let (disk, advice) =
+        (Disk::beside(place), "PostgreSQL cannot hold them: use a file, or `tepui actors deploy`");
+    let keep = async |name: &str, copy: &Path| {
+        let disk = disk.as_ref().ok_or_else(|| io::Error::other(advice))?;
+        disk.store(&mut File::open(copy)?, name).map(drop)
+    };
+    backup.restore_files(keep).await?;
     backup.restore(&store, opened.database().is_some()).await?;
     opened.keep();
     println!("the store of {} in {opened} is restored", app.name);

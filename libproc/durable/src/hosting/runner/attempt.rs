@@ -185,6 +185,7 @@ impl Member<'_> {
         contents: &BTreeMap<String, Vec<u8>>,
     ) -> io::Result<String> {
         let (site, path) = (&self.attempt.site, path.to_owned());
+        site.sweep(self.attempt.client.store()).await;
         match (directory.map(Path::to_owned), contents.get(&path)) {
             (Some(directory), _) => site.on_disk(move |disk| disk.keep(&directory, &path)).await,
             (None, Some(content)) => Ok(site.keep_in_memory(&path, content)),

@@ -1,7 +1,8 @@
 //! The directories of tasks without a cluster, their volumes and their kept files. Most functions block.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Read, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
@@ -14,7 +15,7 @@ use tempfile::{NamedTempFile, TempDir};
 use crate::methods::tasks::{Task, files};
 use crate::operations::place::Place;
 
-/// Time after its last use for which a kept file lasts, like an upload of a cluster.
+/// Time after its last use for which a file lasts that no entity holds, like an upload of a cluster.
 const UNUSED_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Minimum time between two searches for expired files.
 const SWEEP: Duration = Duration::from_secs(3600);
@@ -29,7 +30,7 @@ pub(super) fn new_directory() -> io::Result<TempDir> {
 }
 
 /// A directory with the folders `volumes` and `files`. It is created at its first use.
-pub(crate) struct Disk {
+pub struct Disk {
     /// The file of the store. `None`: the store is in memory, and the directory is temporary.
     store: Option<PathBuf>,
     temporary: Mutex<Option<TempDir>>,
@@ -39,7 +40,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// `None`: hosts on several machines can share this store.
-    pub(crate) fn beside(place: &Place) -> Option<Disk> {
+    pub fn beside(place: &Place) -> Option<Disk> {
         let store = match place {
             Place::File(path) => Some(path.canonicalize().unwrap_or_else(|_| path.clone())),
             Place::Memory => None,
@@ -96,30 +97,51 @@ impl Disk {
         if !source.metadata()?.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
-        let (mut source, folder) = (File::open(source)?, self.folder("files")?);
-        self.sweep(&folder)?;
+        self.store(&mut File::open(source)?, path)
+    }
+
+    /// Stores a file with this content and this name, and returns its address.
+    pub fn store(&self, content: &mut dyn Read, name: &str) -> io::Result<String> {
+        let folder = self.folder("files")?;
         let (mut draft, mut hash) = (NamedTempFile::new_in(&folder)?, Context::new(&SHA256));
         let mut piece = vec![0; files::PIECE_BYTES];
-        while let length @ 1.. = source.read(&mut piece)? {
+        while let length @ 1.. = content.read(&mut piece)? {
             hash.update(&piece[..length]);
             draft.write_all(&piece[..length])?;
         }
-        let address = files::address(hash.finish().as_ref(), path);
+        let address = files::address(hash.finish().as_ref(), name);
         draft.as_file().sync_all()?;
         draft.persist(folder.join(files::digest(&address).unwrap_or_default()))?;
         File::open(folder)?.sync_all()?;
         Ok(address)
     }
 
-    fn sweep(&self, folder: &Path) -> io::Result<()> {
+    /// Copies a kept file. Returns false if it does not exist.
+    pub fn copy(&self, address: &str, to: &mut dyn Write) -> io::Result<bool> {
+        match self.open(address) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            opened => io::copy(&mut opened?, to).map(|_| true),
+        }
+    }
+
+    /// Returns true once for each [`SWEEP`].
+    pub(super) fn is_sweep_due(&self) -> bool {
         let mut swept = self.swept.lock();
-        if swept.is_none_or(|time| time.elapsed() >= SWEEP) {
+        let is_due = swept.is_none_or(|time| time.elapsed() >= SWEEP);
+        if is_due {
             *swept = Some(Instant::now());
-            for entry in fs::read_dir(folder)?.flatten() {
-                let used = entry.metadata().and_then(|it| it.modified());
-                if used.is_ok_and(|used| used + UNUSED_MAX < SystemTime::now()) {
-                    let _ = fs::remove_file(entry.path()); // the next search tries again
-                }
+        }
+        is_due
+    }
+
+    /// Removes the files that have not been used for a week, except those with the `held` addresses.
+    pub(super) fn sweep(&self, held: &BTreeSet<String>) -> io::Result<()> {
+        let held = BTreeSet::from_iter(held.iter().filter_map(|address| files::digest(address)));
+        for entry in fs::read_dir(self.folder("files")?)?.flatten() {
+            let is_held = entry.file_name().to_str().is_some_and(|name| held.contains(name));
+            let used = entry.metadata().and_then(|it| it.modified());
+            if !is_held && used.is_ok_and(|used| used + UNUSED_MAX < SystemTime::now()) {
+                let _ = fs::remove_file(entry.path()); // the next search tries again
             }
         }
         Ok(())
@@ -139,19 +161,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kept_files_outlast_their_host_until_they_are_unused_for_a_week() {
+    fn file_lasts_while_it_is_held_or_was_used_within_a_week() {
         let home = new_directory().unwrap();
         let disk = || Disk::beside(&Place::File(home.path().join("a.data"))).unwrap();
         let keep = |text| {
             fs::write(home.path().join("out"), text).unwrap();
             disk().keep(home.path(), "out").unwrap()
         };
-        let [used, unused] = ["used", "unused"].map(keep);
-        for address in [&used, &unused] {
+        let [used, unused, held] = ["used", "unused", "held"].map(keep);
+        for address in [&used, &unused, &held] {
             disk().open(address).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         }
         disk().piece(&used, 0).unwrap();
-        keep("next");
+        disk().sweep(&[held.clone()].into()).unwrap();
+        assert_eq!(disk().piece(&held, 0).unwrap(), b"held");
         assert_eq!(disk().piece(&used, 1).unwrap(), b"sed");
         assert_eq!(disk().piece(&unused, 0).unwrap_err().kind(), io::ErrorKind::NotFound);
         let of_folder = disk().keep(home.path(), "a.data.tasks").unwrap_err();

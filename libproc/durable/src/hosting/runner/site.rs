@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use entities::Store;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use small_code::SortedMap;
@@ -79,6 +80,20 @@ impl Site {
     ) -> io::Result<T> {
         let site = self.clone();
         spawn_blocking(move || work(site.disk.as_ref().ok_or(io::ErrorKind::NotFound)?)).await?
+    }
+
+    /// Removes the expired files from the disk, unless that was done recently.
+    pub(super) async fn sweep(self: &Arc<Site>, store: &Store) {
+        if !self.disk.as_ref().is_some_and(Disk::is_sweep_due) {
+            return;
+        }
+        let swept = match store.kept_files().await {
+            Ok(held) => self.on_disk(move |disk| disk.sweep(&held)).await,
+            Err(error) => Err(io::Error::other(error)),
+        };
+        if let Err(error) = swept {
+            tracing::warn!(%error, "cannot remove the expired files of tasks");
+        }
     }
 
     /// Stores the file of a fake, and returns its address.

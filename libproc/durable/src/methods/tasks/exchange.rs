@@ -204,12 +204,13 @@ async fn deliver(store: &Store, event: &Event, time_ms: u64) -> Option<String> {
         })
     });
     let status = status.as_ref().filter(|_| exit.is_none());
+    let files = Vec::from_iter(exit.iter().flat_map(|exit| exit.files.values().cloned()));
     let exit = exit.as_ref().map(|exit| match store.level() >= Level::Four {
         true => values::encode(exit, Purpose::Reply),
         false => values::encode(&exit.clone().for_level_three(), Purpose::Reply),
     });
     let (begun, exit) = (begun.transpose().ok()?, exit.transpose().ok()?);
-    if (begun.is_some() || exit.is_some()) && !store.report_task(id, begun, exit).await {
+    if (begun.is_some() || exit.is_some()) && !store.report_task(id, begun, exit, files).await {
         return None;
     }
     if let Some(status) = status {

@@ -19,6 +19,8 @@ pub const PIECE_BYTES: usize = 1 << 20;
 /// Path on the port of a host's node at which the launcher waits for a [`Wanted`] piece, or `null`. Its next POST has
 /// that piece as its body, and the parameters of [`Wanted::query`].
 pub const PATH: &str = "/inspector/task-files";
+/// Path on that port at which the launcher gets the addresses of the files that entities hold, by POST.
+pub const HELD_PATH: &str = "/inspector/kept-files";
 /// Differs from the scheme of uploads, because a task extracts an uploaded archive, but never a kept one.
 pub(super) const SCHEME: &str = "kept://";
 
@@ -64,7 +66,7 @@ pub fn digest(address: &str) -> Option<&str> {
 /// Returns the error for a file that does not exist.
 pub fn missing(address: &str) -> Failure {
     Failure::not_found(format!(
-        "the file {address} does not exist or has expired: run its task again"
+        "the file {address} does not exist, or was released and has expired: run its task again"
     ))
 }
 

@@ -130,7 +130,7 @@ impl Admin {
                 | Request::Report
                 | Request::Token
                 | Request::Keys { .. }
-                | Request::Backup { id: Some(_) }
+                | Request::Backup { id: Some(_), .. }
         );
         if !is_unchecked && store.is_blank().await? {
             return Err(AdminError::Blank(self.name.clone()));
@@ -157,9 +157,10 @@ impl Admin {
             }
             Request::Token => Reply::Token(self.token().await?),
             Request::RotateToken { overlap } => Reply::Rotated(self.rotate(overlap).await?),
-            Request::Backup { id } => {
-                let id = id.unwrap_or_else(|| self.backups.begin(&self.name, store));
-                Reply::Backup { id, bytes: self.backups.next_part(id).await? }
+            Request::Backup { id, attaches } => {
+                let id = id.unwrap_or_else(|| self.backups.begin(&self.name, store, attaches));
+                let (bytes, files) = self.backups.next_part(id).await?;
+                Reply::Backup { id, bytes, files }
             }
         })
     }

@@ -72,7 +72,12 @@ pub enum Request {
     /// Replaces the token. The previous one lasts for `overlap`.
     RotateToken { overlap: Duration },
     /// Returns the next part of the backup with this id. `None`: begins a backup.
-    Backup { id: Option<u64> },
+    Backup {
+        id: Option<u64>,
+        /// True if the client appends the kept files.
+        #[serde(default)]
+        attaches: bool,
+    },
 }
 
 impl Request {
@@ -122,6 +127,9 @@ pub enum Reply {
         id: u64,
         #[serde(skip)]
         bytes: Bytes,
+        /// After the end: the addresses of the kept files that the client must append. `None`: the backup is complete.
+        #[serde(default)]
+        files: Option<std::collections::BTreeSet<String>>,
     },
 }
 

@@ -127,15 +127,16 @@ fn backup_arrives_in_parts_and_expires_when_it_is_abandoned() {
         }
         let program = Encoded(Admin::of_replicas("office", test.store()));
         let file = tempfile::NamedTempFile::new().unwrap();
-        save(&program, file.as_file()).await.unwrap();
+        let saved = save(&program, file.as_file(), async |_, _| Ok(false)).await.unwrap();
+        assert_eq!(saved.check_complete(), Ok(()));
         let entries = entities::Snapshot::read(file.path()).unwrap().entries;
         assert!(entries.iter().map(|entry| entry.value.len()).sum::<usize>() > 1_200_000);
 
-        let first = program.ask(Request::Backup { id: None }).await;
+        let first = program.ask(Request::Backup { id: None, attaches: true }).await;
         let Ok(Reply::Backup { id, .. }) = first else { panic!("{first:?}") };
         tokio::time::sleep(Duration::from_secs(121)).await;
         assert_eq!(
-            program.ask(Request::Backup { id: Some(id) }).await.err(),
+            program.ask(Request::Backup { id: Some(id), attaches: true }).await.err(),
             Some(AdminError::BackupExpired)
         );
         Ok(())
@@ -162,7 +163,7 @@ fn token_of_clients_allows_only_what_the_page_offers() {
             (Request::RaiseLevel, false),
             (Request::Token, false),
             (Request::RotateToken { overlap: Default::default() }, false),
-            (Request::Backup { id: None }, false),
+            (Request::Backup { id: None, attaches: true }, false),
         ] {
             let answer = admin.serve_client(wire::encode_request(&request).as_bytes()).await;
             let refusal = (!is_allowed).then_some(AdminError::OnlyOperators);

@@ -26,7 +26,9 @@ pub(crate) fn encode_answer(answer: &Answer) -> Vec<u8> {
 pub fn decode_answer(encoded: &Bytes) -> Answer {
     let end = encoded.iter().position(|byte| *byte == b'\n').ok_or(AdminError::Unsupported)?;
     match serde_json::from_slice::<Answer>(&encoded[..end]).map_err(|_| AdminError::Unsupported)? {
-        Ok(Reply::Backup { id, .. }) => Ok(Reply::Backup { id, bytes: encoded.slice(end + 1..) }),
+        Ok(Reply::Backup { id, files, .. }) => {
+            Ok(Reply::Backup { id, files, bytes: encoded.slice(end + 1..) })
+        }
         answer => answer,
     }
 }

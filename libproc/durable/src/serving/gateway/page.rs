@@ -134,7 +134,7 @@ impl Gateway {
                     removed.map_err(Failure::unavailable)?;
                     outcome(&Value::Null)
                 }
-                // Only the launcher and workers send the next three. The master does not forward them for users.
+                // Only the launcher and workers send the next four. The master does not forward them for users.
                 ("POST", "tasks") if let Some(tasks) = &self.served.tasks => {
                     let invalid =
                         |error: serde_json::Error| Failure::bad_request(error.to_string());
@@ -144,6 +144,10 @@ impl Gateway {
                 }
                 ("POST", "task-files") if let Some(tasks) = &self.served.tasks => {
                     outcome(&json!(tasks.files.answer_launcher(&question).await?))
+                }
+                ("POST", "kept-files") if self.served.tasks.is_some() => {
+                    let held = self.served.store.kept_files().await;
+                    outcome(&json!(held.map_err(Failure::unavailable)?))
                 }
                 ("POST", file_relay::PIECE) if let Some(tasks) = &self.served.tasks => {
                     tasks.files.answer_worker(&question).await.map(Vec::from)

@@ -3,6 +3,7 @@
 
 use libproc::prelude::*;
 
+use crate::forms::kept::Note;
 use crate::forms::post::Continuation;
 use crate::forms::task::{STOPPED, stopped_id};
 use crate::forms::timer_action::{Task, TimerAction};
@@ -69,7 +70,7 @@ impl<A: Entity> Inner<A> {
         true
     }
 
-    fn note_task(&mut self, ReportTask { id, begun, exit, .. }: ReportTask) {
+    fn note_task(&mut self, ReportTask { id, begun, exit, files, .. }: ReportTask) {
         let Some(name) = self.name_of_task(&id) else { return };
         let mut task = self.journal.whole_work(&name);
         let Some(StoredWork::Task { since, attempt, on_start, call, .. }) = &mut task else {
@@ -80,6 +81,7 @@ impl<A: Entity> Inner<A> {
         let (now_ms, on_start, then) = (self.site.now_ms(), on_start.clone(), call.then.clone());
         if exit.is_some() {
             self.journal.set_action(&name, None);
+            files.into_iter().for_each(|address| self.journal.note_file(&Note::Kept(address)));
         } else if let Some(begun) = &begun {
             *attempt = Some((begun.number, begun.hostname.clone()));
             *since = self.journal.new_untimed(now_ms);

@@ -1,9 +1,10 @@
-//! The entries in the [queue of tasks](crate::forms::task), which follow from the record.
+//! The entries in the [queue of tasks](crate::forms::task), which follow from the record, and the notes about kept files.
 
 use small_code::SortedSet;
 use state::{Change, Version};
 
 use super::{Journal, Stored};
+use crate::forms::kept::Note;
 use crate::forms::post::entity_of;
 use crate::forms::record::{encode, set};
 use crate::forms::task::entry_name;
@@ -12,6 +13,11 @@ impl Journal {
     /// Returns true if the entity has had a task since it started.
     pub(crate) fn has_had_tasks(&self) -> bool {
         self.has_had_tasks
+    }
+
+    /// Adds a note about a kept file to the next write.
+    pub(crate) fn note_file(&mut self, note: &Note) {
+        self.add(note.addition(&self.names, self.epoch(), self.length));
     }
 
     /// Adds the changes of the queue to a write.

@@ -1,5 +1,7 @@
 //! The files of a program on this machine, and the connections to its store and its hosts.
 
+use std::path::Path;
+
 use actors::member::Access;
 use anyhow::{Context as _, Result, anyhow};
 use api::master::AgentSummary;
@@ -17,6 +19,7 @@ use super::super::backup::{self, Backup};
 use super::super::deployed::{Cluster, Member};
 use super::super::gateway;
 use super::Args;
+use crate::commands::actors::kept_files::upload;
 use crate::output;
 
 /// A program whose executable is on this machine.
@@ -107,6 +110,8 @@ impl Program for BuiltProgram<'_> {
         Box::pin(async move {
             let member = self.member()?;
             let backup = self.backup.as_ref().context("no backup was named")?;
+            let upload = async |name: &str, copy: &Path| upload(self.cluster, name, copy).await;
+            backup.restore_files(upload).await.map_err(anyhow::Error::msg)?;
             backup::load(member, member.database.is_none().then_some(apps), backup).await
         })
     }
