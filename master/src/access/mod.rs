@@ -172,11 +172,10 @@ impl MasterProcess {
         framework: &FrameworkId,
         task: &TaskId,
     ) -> bool {
-        if without_cron_arguments(task.as_str()).is_some()
-            && let Some(framework) = self.cluster.framework(framework)
-            && let Some(task) = framework.task(task)
-        {
-            return viewer.sees_task(&framework.info, task);
+        if without_cron_arguments(task.as_str()).is_some() && !viewer.sees_all_commands() {
+            let framework = self.cluster.framework(framework);
+            let found = framework.and_then(|it| Some((&it.info, it.task(task)?)));
+            return found.is_some_and(|(info, task)| viewer.sees_task(info, task));
         }
         let needs = needs::of_task(&self.cluster, &[Permission::ViewTasks], framework, task);
         let sees = |need: &Need| viewer.sees(need.permission, &need.object());

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api::authority::Requester;
+use api::authority::{Requester, without_cron_arguments};
 use libproc::http::{Body, Response, StatusCode, header};
 use libproc::prelude::Context;
 use mesos_api::body::Encoding;
@@ -60,7 +60,8 @@ impl MasterProcess {
         limited: impl Fn(&Self, &Requester) -> Option<Event>,
     ) {
         let event: Event = event.into();
-        let has_commands = event.task_added.is_some();
+        let updated = event.task_updated.as_ref().map(|it| it.status.task_id.value.as_str());
+        let has_commands = event.task_added.is_some() || updated.and_then(without_cron_arguments).is_some();
         let mut records = [None, None];
         let mut watchers = std::mem::take(&mut self.watchers.all);
         watchers.retain(|Watcher { sink, viewer }| {
