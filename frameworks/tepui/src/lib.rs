@@ -15,7 +15,6 @@ mod commands;
 mod containers;
 mod copying;
 mod device_flags;
-mod downloading;
 mod early_options;
 mod escaping;
 mod exit;

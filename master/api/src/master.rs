@@ -244,6 +244,8 @@ protocol! {
         message GetUploads {} -> Result<UploadList, UploadRefusal>;
         /// Returns where an operator can read an upload.
         message LocateUpload { role: Role, digest: UploadDigest } -> Result<Location, UploadRefusal>;
+        /// Returns a piece of an upload to a client whose tasks could fetch it. The piece is empty at the end.
+        message ReadUpload { role: Role, digest: UploadDigest, offset: u64 } -> Result<Piece, UploadRefusal>;
         /// Sets the uploads that a framework needs. They are kept until it sets others, or ends. A digest stands for
         /// the uploads that the roles of the framework would use, unless the list also names
         /// [roles](crate::uploads::in_role) for it.

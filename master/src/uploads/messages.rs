@@ -1,10 +1,12 @@
 //! Messages of clients, schedulers, agents and keepers about uploads.
 
+use std::time::Duration;
+
 use api::access::{Object, Permission};
 use api::authority::{NotAllowed, Requester};
 use api::master::{FetchUpload, FindUploads, GetUploads, LocateUpload, RemoveUpload};
-use api::master::{ReportUploads, SendUpload, SetUploads};
-use api::uploads::{KeeperOrders, Location, MAX_UPLOADS, Progress};
+use api::master::{ReadUpload, ReportUploads, SendUpload, SetUploads};
+use api::uploads::{KeeperOrders, Location, MAX_UPLOADS, Piece, Progress, ReadPiece};
 use api::uploads::{UploadList, UploadRefusal, UploadSummary};
 use libproc::prelude::*;
 use small_code::{SortedMap, SortedSet};
@@ -20,6 +22,8 @@ use crate::registry::{CatalogChange, UploadKey, UploadRecord};
 
 /// Maximum number of clients that wait for one transfer. Further ones ask again.
 const WAITING_MAX: usize = 64;
+/// Time limit for a piece from a keeper.
+const PIECE_WITHIN: Duration = Duration::from_secs(3);
 
 fn not_allowed(refused: NotAllowed) -> UploadRefusal {
     UploadRefusal::NotAllowed(refused.to_string())
@@ -302,6 +306,28 @@ impl Handler<LocateUpload> for MasterProcess {
             change.done();
             Ok(location)
         }))
+    }
+}
+
+impl Handler<ReadUpload> for MasterProcess {
+    type Result = Later<Result<Piece, UploadRefusal>>;
+    fn handle(&mut self, message: ReadUpload, ctx: &mut Context<Self>) -> Self::Result {
+        let (answer, later) = Later::new();
+        let ReadUpload { role, digest, offset } = message;
+        let checked = self.check_uploader(&self.requester(ctx), &role);
+        let location = checked.and_then(|()| self.locate(digest, role));
+        let node = ctx.node().clone();
+        let read = async move {
+            for (keeper, ticket) in location?.sources {
+                let request = ReadPiece { digest, ticket, offset };
+                if let Ok(Ok(piece)) = node.ask_within(&keeper, request, PIECE_WITHIN).await {
+                    return Ok(piece);
+                }
+            }
+            Err(UploadRefusal::Busy)
+        };
+        ctx.defer(read, move |_, piece, _| answer.send(piece));
+        later
     }
 }
 

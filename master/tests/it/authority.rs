@@ -7,7 +7,7 @@ use libproc::{AskError, Denied, Node};
 use crate::world::options;
 
 test_inputs::every_message! {
-    SetUploads, FetchUpload, ReportUploads, GetUploads, LocateUpload, FindUploads, SendUpload, RemoveUpload,
+    SetUploads, FetchUpload, ReportUploads, GetUploads, LocateUpload, ReadUpload, FindUploads, SendUpload, RemoveUpload,
     GetVolumes, Claim, ChangeVolume, LendSecret, FetchLentSecret,
     Subscribe, Teardown, Accept, Decline, AnswerInverseOffers, Revive, Suppress, SetRequests, Wait, Kill,
     ShutdownExecutor, Acknowledge, Reconcile, ReconcileOperations, ToExecutor, SetServices, WatchPorts, GetLimitsLeft, Register,

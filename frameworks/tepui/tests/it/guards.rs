@@ -54,7 +54,7 @@ const MESSAGES: &[(&str, For, &str)] = &[
     ("master", Owner, "ChangeVolume"),
     ("master", Anyone, "ReadRun"),
     ("master", Owner, "ScaleRun ServeRun"),
-    ("master", Anyone, "GetUploads FindUploads SendUpload"),
+    ("master", Anyone, "GetUploads FindUploads SendUpload ReadUpload"),
     ("master", Operator, "RemoveUpload LocateUpload ReportUploads"),
     ("master", Node, "SetUploads FetchUpload"),
     ("uploads", Node, "ReadPiece CheckUpload"),

@@ -62,7 +62,7 @@ rights! {
     MASTER of Mastering {
         Schedule: SetUploads;
         Serve: FetchUpload, ReportUploads;
-        Read: GetUploads, LocateUpload;
+        Read: GetUploads, LocateUpload, ReadUpload;
         Write: FindUploads, SendUpload, RemoveUpload;
         Read: GetVolumes;
         Write: Claim, ChangeVolume, LendSecret;

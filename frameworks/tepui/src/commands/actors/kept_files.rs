@@ -3,17 +3,22 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use actors::durable::hosting::{Backup, Disk};
 use actors::durable::tasks::files::digest;
 use anyhow::Result;
-use api::uploads::UploadRefusal;
+use api::master::ReadUpload;
+use api::uploads::{Hasher, Piece, UploadRefusal};
 use sdk::uploads::{Content, Uploads};
 use tokio::sync::OnceCell;
+use types::UploadDigest;
 
 use super::deployed::Cluster;
 use super::way::WayFlags;
-use crate::downloading::{download, locate};
+
+/// Number of times that a busy master is asked for a piece, and the pause between them.
+const ATTEMPTS: (usize, Duration) = (100, Duration::from_millis(200));
 
 /// The kept files of a program: beside the file of its store, or else uploads of its cluster.
 pub(super) struct KeptFiles<'a> {
@@ -45,11 +50,23 @@ impl KeptFiles<'_> {
             return disk.copy(address, to);
         }
         let Some(Ok(digest)) = digest(address).map(str::parse) else { return Ok(false) };
-        let Cluster { master, role, .. } = self.cluster().await?;
-        match locate(master, role, digest).await.map_err(io_error)? {
-            Ok(location) => download(master, location, to).await.map_err(io_error).map(|()| true),
-            Err(UploadRefusal::Unknown { .. }) => Ok(false),
-            Err(refusal) => Err(io::Error::other(refusal)),
+        let cluster = self.cluster().await?;
+        let (mut offset, mut hasher) = (0, Hasher::default());
+        loop {
+            match read(cluster, digest, offset).await? {
+                Ok(Piece(bytes)) if bytes.is_empty() => break,
+                Ok(Piece(bytes)) => {
+                    to.write_all(&bytes)?;
+                    hasher.update(&bytes);
+                    offset += bytes.len() as u64;
+                }
+                Err(UploadRefusal::Unknown { .. }) if offset == 0 => return Ok(false),
+                Err(refusal) => return Err(io::Error::other(refusal)),
+            }
+        }
+        match hasher.digest() == digest {
+            true => Ok(true),
+            false => Err(io::Error::other(format!("{address} is damaged on a master: try again later"))),
         }
     }
 
@@ -60,6 +77,19 @@ impl KeptFiles<'_> {
             None => upload(self.cluster().await?, name, copy).await,
         };
         backup.restore_files(store).await.map_err(anyhow::Error::msg)
+    }
+}
+
+/// Reads a piece of an upload in the role of programs. Waits for a busy master.
+async fn read(cluster: &Cluster, digest: UploadDigest, offset: u64) -> io::Result<Result<Piece, UploadRefusal>> {
+    let (mut attempts, pause) = ATTEMPTS;
+    loop {
+        let request = ReadUpload { role: cluster.role.clone(), digest, offset };
+        match cluster.master.ask(request).await.map_err(io::Error::other)? {
+            Err(UploadRefusal::Busy) if attempts > 0 => attempts -= 1,
+            answer => return Ok(answer),
+        }
+        tokio::time::sleep(pause).await;
     }
 }
 

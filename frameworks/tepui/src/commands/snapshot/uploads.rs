@@ -4,16 +4,20 @@ use std::fs::{self, File};
 use std::io::{self, Seek as _, Write};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use api::uploads::{Hasher, UploadInfo};
+use api::master::LocateUpload;
+use api::uploads::{Download, DownloadError, Hasher, UploadInfo, UploadRefusal};
 use master::snapshot_file::{SavedUploads, needed_uploads, write_upload};
 use sdk::uploads::{Content, Uploads};
 use state::Entry;
 
 use crate::client::Client;
 use crate::commands::master::UPLOADS;
-use crate::downloading::{download, locate};
+
+/// Number of times that a busy master is asked for an upload, and the pause between them.
+const ATTEMPTS: (usize, Duration) = (100, Duration::from_millis(200));
 
 /// Where uploads are read.
 pub(super) enum Origin<'a> {
@@ -47,13 +51,22 @@ pub(super) async fn save(
             io::copy(&mut file, to)?;
         }
         Origin::Cluster(client) => {
-            let location = match locate(client, &upload.role, digest).await? {
-                Ok(location) => location,
-                Err(refusal) => return Ok(Err(refusal.to_string())),
+            let (mut attempts, pause) = ATTEMPTS;
+            let location = loop {
+                let role = upload.role.clone();
+                match client.ask(LocateUpload { role, digest }).await? {
+                    Ok(location) => break location,
+                    Err(UploadRefusal::Busy) if attempts > 0 => attempts -= 1,
+                    Err(refusal) => return Ok(Err(refusal.to_string())),
+                }
+                tokio::time::sleep(pause).await;
             };
             write_upload(to, digest, size)?;
-            let failed = |error| anyhow!("{error:#}: try again, or add --no-uploads");
-            download(client, location, to).await.map_err(failed)?;
+            let mut download = Download::new(&client.node, location);
+            let failed = |error: DownloadError| anyhow!("{error}: try again, or add --no-uploads");
+            while let Some(piece) = download.piece().await.map_err(failed)? {
+                to.write_all(&piece)?;
+            }
         }
     }
     Ok(Ok(()))

@@ -22,7 +22,7 @@ use crate::users::other;
 /// Messages that all users may send: they create a key pair, send files for their own tasks, or extend their own
 /// sessions. Without grants, all users may also start frameworks, and so lend secrets to agents.
 const HARMLESS: [&str; 5] =
-    ["GetPublicKey", "FindUploads", "SendUpload", "RenewSessions", "LendSecret"];
+    ["GetPublicKey", "FindUploads", "SendUpload", "ReadUpload", "RenewSessions", "LendSecret"];
 
 fn encoded<M: Wire>(message: &M) -> (&'static str, Vec<u8>) {
     let mut body = Vec::new();
