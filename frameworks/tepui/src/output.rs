@@ -12,9 +12,27 @@ use archives::{Access, OutputFile, Shown};
 use serde::Serialize;
 
 use crate::escaping;
-use crate::run::printer::Stream;
 use queue::write;
 pub(crate) use queue::{Queue, written};
+
+/// The two output streams of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stream {
+    /// Standard output.
+    Stdout,
+    /// Standard error.
+    Stderr,
+}
+
+impl Stream {
+    /// Returns the file name in the sandbox, which is also the name in JSON.
+    pub(crate) fn file(self) -> &'static str {
+        match self {
+            Stream::Stdout => sdk::STDOUT,
+            Stream::Stderr => sdk::STDERR,
+        }
+    }
+}
 
 /// True while the last line of our stdout has no newline.
 static STDOUT_IS_OPEN: AtomicBool = AtomicBool::new(false);

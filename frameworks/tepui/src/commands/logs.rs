@@ -19,7 +19,8 @@ pub(crate) use self::several::of_all;
 use self::timed::{NoTimes, Opened};
 use crate::client::{Client, MasterFlag};
 use crate::commands::kill::{began, find_all, has_name, is_called, remove_namesakes};
-use crate::run::printer::{Stream, emit};
+use crate::output::Stream;
+use crate::run::printer::{emit};
 use crate::{ids, output};
 
 /// Interval between two reads of a followed file.

@@ -6,32 +6,13 @@ use serde_json::{Value as Json, json};
 use small_code::SortedMap;
 use types::TaskStatus;
 
-use crate::output;
+use crate::output::{self, Stream};
 use crate::run::outcome::Outcome;
 
 /// Maximum length of a line that is buffered until it ends, in bytes.
 const LINE_MAX: usize = 64 << 10;
 /// Colours of task names: cyan, yellow, green, magenta, blue.
 const COLOURS: [u8; 5] = [36, 33, 32, 35, 34];
-
-/// The two output streams of a task.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stream {
-    /// Standard output.
-    Stdout,
-    /// Standard error.
-    Stderr,
-}
-
-impl Stream {
-    /// Returns the file name in the sandbox, which is also the name in JSON.
-    pub(crate) fn file(self) -> &'static str {
-        match self {
-            Stream::Stdout => sdk::STDOUT,
-            Stream::Stderr => sdk::STDERR,
-        }
-    }
-}
 
 /// The format of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

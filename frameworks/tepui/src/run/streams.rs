@@ -13,7 +13,8 @@ use libproc::env::Instant;
 use tokio::sync::watch;
 
 use crate::output;
-use crate::run::printer::{Printer, Stream};
+use crate::output::Stream;
+use crate::run::printer::{Printer};
 
 /// First pause between two reads.
 const LOOK_MIN: Duration = Duration::from_millis(5);

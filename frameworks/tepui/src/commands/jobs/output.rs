@@ -22,7 +22,8 @@ use super::client::{Client, JobsFlag};
 use super::named::NamedJob;
 use super::show::read_runs;
 use crate::output::OutputError;
-use crate::run::printer::{Marked, Stream, emit};
+use crate::output::Stream;
+use crate::run::printer::{Marked, emit};
 use crate::run::streams::RENEWAL;
 use crate::{commands, flags, output, table};
 

@@ -20,7 +20,7 @@ use super::interactive::{self, InteractiveFlags, Session};
 use super::submit::{JobFlags, submit};
 use super::{output as streams, show};
 use crate::output::OutputError;
-use crate::run::printer::Stream;
+use crate::output::Stream;
 use crate::schedulers::SchedulerFlag as _;
 use crate::{commands, exit, output};
 

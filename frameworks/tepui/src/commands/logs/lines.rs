@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use crate::run::printer::Stream;
+use crate::output::Stream;
 
 /// Length in bytes at which a line without a newline is ended.
 const LINE_MAX: usize = 1 << 20;

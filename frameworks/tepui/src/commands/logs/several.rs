@@ -19,7 +19,8 @@ use super::{Reading, is_inaccessible, print};
 use crate::client::{Client, MASTER_LOST};
 use crate::commands::kill::{began, find_all, full_name};
 use crate::output;
-use crate::run::printer::{Marked, Stream, emit};
+use crate::output::Stream;
+use crate::run::printer::{Marked, emit};
 
 /// Interval at which the master is asked for new tasks.
 const NEW_TASKS: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use types::{Task, TaskId, TaskState};
 use super::lines::{Lines, range_of, stream_of};
 use super::{BLOCK, LOOK, Reading, block};
 use crate::output;
-use crate::run::printer::Stream;
+use crate::output::Stream;
 
 /// Bytes at the end of the times in which the last lines are searched first: about a hundred records.
 const TAIL_BYTES: u64 = 4 << 10;
