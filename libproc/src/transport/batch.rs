@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn burst_to_several_nodes_keeps_its_order_and_queues_what_it_has_confirmed() {
         let ran = crate::run_alone(async {
-            let bind = || Node::bind("127.0.0.1:0");
+            let bind = || Node::builder().shed_load().bind("127.0.0.1:0");
             let (here, nodes) = (bind().await?, [bind().await?, bind().await?]);
             let from = Upid::at_home(
                 "from".into(),

@@ -80,7 +80,7 @@ impl Handler<Write> for Writer {
 }
 
 async fn node_of(host: &str) -> std::io::Result<Node> {
-    Node::bind(&format!("{}:5050", turmoil::lookup(host))).await
+    Node::builder().shed_load().bind(&format!("{}:5050", turmoil::lookup(host))).await
 }
 
 fn reader_of(host: &str) -> Pid<Reading> {

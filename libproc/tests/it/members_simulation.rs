@@ -21,7 +21,7 @@ async fn cluster(world: &World, size: usize) -> Vec<Node> {
         let host = format!("n{number}");
         let builder = Node::builder().seeds([world.address("n0")]);
         let builder = builder.member(MemberInfo::new().role(&host));
-        world.host_with(&host, builder.peer_buffer(128 << 20), async |_: Node| {});
+        world.host_with(&host, builder.shed_load().peer_buffer(128 << 20), async |_: Node| {});
         nodes.push(world.node(&host).await);
     }
     nodes[0].members_when(|all| all.len() == size).await;

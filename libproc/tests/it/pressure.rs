@@ -310,7 +310,7 @@ fn failed_peer_is_detected_behind_full_mailbox() {
 #[test]
 fn peer_exceeding_window_is_disconnected() {
     alone(async {
-        let (here, there) = (node().await, node().await);
+        let (here, there) = (node().await, crate::common::shedding_node().await);
         there.spawn("stuck", Stuck);
         let counter = there.spawn("counter", Counter::default());
         let mut peer = raw::greet(&there, raw::elsewhere(1), 1).await;

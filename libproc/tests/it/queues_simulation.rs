@@ -244,8 +244,8 @@ fn held_back_messages_outlast_their_connection_unless_the_node_sheds_load() {
             let receiver = Receiver::<BLOCK>::paused(&b).await;
             (0..CAPACITY + 5).for_each(|number| a.tell(&receiver.pid, item(number, 0)));
             world.sleep(SECOND).await;
-            world.reset("b", "a");
-            world.sleep(SECOND).await;
+            world.crash("a").await;
+            world.sleep(20 * SECOND).await;
             assert_eq!(receiver.resume().await, numbers(0..CAPACITY + 5 - lost));
             assert_eq!(dead(&b, DeadReason::Disconnected), u64::from(lost));
         });

@@ -126,7 +126,7 @@ fn new_form_is_refused_until_the_level_is_raised() {
         for place in PLACES {
             assert_contains!(
                 log.put(place.into(), true).await.unwrap_err().message(),
-                "raise-level"
+                "needs a store of level 3"
             );
         }
         assert_eq!((log.calls().await, log.echo(login()).await), (Ok(0), Ok(login())));
@@ -157,10 +157,7 @@ fn values_cross_hosts_unless_they_have_only_json() {
             let entities = durable::entities::Entities::<Log>::of(&here);
             let host = entities.whereis(&key).await.unwrap().upid().address();
             let put = || log.put("reply".into(), false).key("a");
-            match host == here.address() {
-                true => assert_eq!(put().await, Ok(Some(Visit::Payment { amount: 1 }))),
-                false => assert_eq!(put().await.unwrap_err().status(), 500),
-            }
+            assert_eq!(put().await.unwrap_err().status(), 500);
             assert_contains!(put().await.unwrap_err().message(), "only available as JSON");
             assert_eq!(log.calls().await, Ok(1));
             hosts.insert(host);

@@ -97,7 +97,7 @@ async fn other_node(storage: &MemoryStorage) -> Store {
 }
 
 #[test]
-fn rebuilt_program_keeps_the_level_and_the_formats_of_its_store() {
+fn rebuilt_program_keeps_the_level_and_the_formats_while_an_earlier_host_runs() {
     for (trace, level, record, letter) in [
         ("removed/other", Level::One, 1, 1),
         ("served/other", Level::Two, 2, 1),
@@ -106,6 +106,11 @@ fn rebuilt_program_keeps_the_level_and_the_formats_of_its_store() {
     ] {
         run(async |_, store, _, storage| {
             put(&storage, trace, level.to_string().into()).await;
+            let earlier = match level {
+                Level::One | Level::Two => Some(earlier_host(&storage, EARLIER_LEASE).await),
+                Level::Three => Some(earlier_host(&storage, LEASE_OF_THREE).await),
+                _ => None,
+            };
             let alarms = store.host::<Alarm>().unwrap();
             alarms.ask("a", Set {}).await.unwrap();
             let mut kinds = Kinds::new();
@@ -120,6 +125,10 @@ fn rebuilt_program_keeps_the_level_and_the_formats_of_its_store() {
             restored.restore(&store.snapshot().await.unwrap()).await.unwrap();
             restored.ready().await;
             assert_eq!((store.level(), restored.level()), (level, level));
+
+            earlier.inspect(tokio::task::JoinHandle::abort);
+            sleep(MINUTE).await;
+            assert_eq!(store.level(), Level::Four);
         });
     }
 }
@@ -245,7 +254,7 @@ fn new_token_keeps_the_level_that_a_new_program_has_set() {
 }
 
 #[test]
-fn declared_feature_raises_the_level_after_the_last_earlier_host() {
+fn host_raises_the_level_after_the_last_earlier_host() {
     run(async |_, store, _, storage| {
         let earlier = earlier_host(&storage, EARLIER_LEASE).await;
         store.host::<Report>().unwrap().ask("a", Touch {}).await.unwrap();
@@ -253,7 +262,7 @@ fn declared_feature_raises_the_level_after_the_last_earlier_host() {
         assert_eq!((store.level(), formats(&storage, "entities/").await), (Level::One, vec![1]));
         earlier.abort();
         sleep(MINUTE).await;
-        assert_eq!(store.level(), Level::Three);
+        assert_eq!(store.level(), Level::Four);
     });
 }
 
