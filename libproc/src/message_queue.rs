@@ -142,7 +142,7 @@ impl<P: MessageTable> TurnMessages<P> {
 /// A message queue of any protocol.
 pub(crate) trait AnyQueue: HasType + Send {
     fn len(&self) -> usize;
-    /// Returns the bytes that one message takes in the queue.
+    /// Returns the bytes that the largest message takes in the queue.
     fn message_bytes(&self) -> usize;
     /// Adds a system message. A stop goes to the front.
     fn system(&mut self, envelope: System);
@@ -339,7 +339,7 @@ impl<P: MessageTable> AnyQueue for MessageQueue<P> {
     }
 
     fn message_bytes(&self) -> usize {
-        size_of::<Envelope<P>>()
+        size_of::<Envelope<P>>() + P::MESSAGES.iter().map(|it| it.boxed_bytes).max().unwrap_or(0)
     }
 
     fn protocol(&self) -> TypeId {

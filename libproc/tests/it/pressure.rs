@@ -287,7 +287,8 @@ impl<P> AsText for Pid<P> {
 #[test]
 fn failed_peer_is_detected_behind_full_mailbox() {
     alone(async {
-        let there = attentive().await;
+        let there = Node::builder().shed_load().silence(SILENCE).bind("127.0.0.1:0");
+        let there = there.await.expect("a port is free");
         there.spawn("stuck", Stuck);
         let mut peer = raw::greet(&there, raw::elsewhere(1), 1).await;
         let total = rmp_serde::to_vec_named(&Total { total: 1 }).expect("encoding succeeds");
@@ -337,7 +338,7 @@ const RESUMED: u8 = 18;
 #[test]
 fn senders_wait_while_peer_pauses_a_process() {
     alone(async {
-        let here = node().await;
+        let here = crate::common::shedding_node().await;
         let mut peer = raw::greet(&here, raw::elsewhere(1), 1).await;
         let counter: Pid<Counting> =
             format!("counter@{}", raw::elsewhere(1)).parse().expect("a valid address");
