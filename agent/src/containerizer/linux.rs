@@ -94,7 +94,7 @@ impl Default for LinuxOptions {
             on_request: false,
             cgroups_root: "mesos".into(),
             cgroups_enable_cfs: false,
-            cgroups_limit_swap: false,
+            cgroups_limit_swap: true,
             pids_max: 8192,
             effective_capabilities: None,
             bounding_capabilities: None,

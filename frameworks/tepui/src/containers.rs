@@ -41,7 +41,7 @@ pub(crate) struct ContainerFlags {
     cgroups_enable_cfs: bool,
     /// Count swap space as memory of the task
     #[arg(long, value_name = "BOOL", env = "MESOS_CGROUPS_LIMIT_SWAP", num_args = 0..=1,
-          default_value_t = false, default_missing_value = "true", require_equals = true,
+          default_value_t = true, default_missing_value = "true", require_equals = true,
           action = ArgAction::Set)]
     cgroups_limit_swap: bool,
     /// Maximum number of processes and threads in a container [default: 8192 if all tasks run in

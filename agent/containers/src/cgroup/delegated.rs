@@ -1,5 +1,8 @@
-//! Control groups that an ordinary user may use: those below the group of the current process, if
-//! systemd or another manager has delegated it to the user.
+//! Control groups that an ordinary user may use: those below the topmost group that systemd or another manager has
+//! delegated to the user, and that contains the current process.
+//!
+//! The group of the process itself would not do. It changes when the process moves down to make room for containers,
+//! and systemd cannot start a unit again in a group that has containers below it.
 
 use std::{
     collections::BTreeMap,
@@ -16,8 +19,8 @@ use crate::read_text;
 const DELEGATED: [&str; 3] = ["", "cgroup.procs", "cgroup.subtree_control"];
 
 impl Hierarchies {
-    /// Returns the controllers that are delegated to the current user, with the group of the current
-    /// process in place of the root. Requires version 2.
+    /// Returns the controllers that are delegated to the current user, with the delegated
+    /// group in place of the root. Requires version 2.
     pub fn delegated() -> Hierarchies {
         let read = |file| read_text(file).unwrap_or_default();
         let own = read("/proc/self/cgroup");
@@ -36,13 +39,13 @@ fn own_group(own: &str, mountinfo: &str) -> Option<PathBuf> {
 /// Returns the delegated controllers, given the content of `/proc/self/cgroup` and
 /// `/proc/self/mountinfo`.
 fn delegated(own: &str, mountinfo: &str) -> Hierarchies {
-    let Some(group) = own_group(own, mountinfo) else {
+    let is_ours = |group: &&Path| {
+        DELEGATED.iter().all(|file| access(&file_in(group, file), AccessFlags::W_OK).is_ok())
+    };
+    let topmost = |own: PathBuf| own.ancestors().take_while(is_ours).last().map(Path::to_owned);
+    let Some(group) = own_group(own, mountinfo).and_then(topmost) else {
         return Hierarchies::default();
     };
-    let is_ours = |file: &&str| access(&file_in(&group, file), AccessFlags::W_OK).is_ok();
-    if !DELEGATED.iter().all(is_ours) {
-        return Hierarchies::default();
-    }
     let enabled = fs::read_to_string(group.join("cgroup.controllers")).unwrap_or_default();
     let has = |name| enabled.split_whitespace().any(|enabled| enabled == name);
     let found = Controller::ALL.into_iter();
@@ -78,6 +81,11 @@ mod tests {
             fs::write(group.join(file), content).unwrap();
         }
         let found = delegated(own, &mounts);
+        fs::create_dir(group.join("rest")).unwrap();
+        for file in &DELEGATED[1..] {
+            fs::write(group.join("rest").join(file), "").unwrap();
+        }
+        assert_eq!(delegated("0::/user.slice/app/rest\n", &mounts), found);
         let expected = Some((Version::V2, group.as_path()));
         assert_eq!(found.get(Controller::Memory), expected);
         assert_eq!(found.get(Controller::Cpu), None);

@@ -41,6 +41,10 @@ use usage::{alone, number};
 /// between them.
 const REMOVALS_MAX: u32 = 150;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(2);
+/// Maximum number of attempts to create a group together with its parent.
+const CREATIONS_MAX: u32 = 10;
+/// Files that limit swap space, in both versions. Kernels that do not count swap space lack them.
+const SWAP_MOST: [&str; 2] = ["memory.swap.max", "memory.memsw.limit_in_bytes"];
 /// File with the memory guarantee of a group in version 2.
 const MEMORY_LOW: &str = "memory.low";
 /// Files with the memory limit of a group, in both versions.
@@ -115,17 +119,7 @@ impl Cgroup {
                 (Version::V1, _) => {}
             }
         }
-        for (controller, seat) in &self.seats {
-            if let (Version::V2, Some(name)) = (seat.version, controller.name_v2()) {
-                let above: Vec<&Path> = seat.directory.ancestors().collect();
-                let inside = above.iter().rev();
-                for directory in inside.filter(|directory| directory.join("cgroup.procs").exists())
-                {
-                    dividing::enable(directory, name)?;
-                }
-            }
-        }
-        Ok(())
+        self.divide_from_the_top()
     }
 
     /// Returns the group that contains this one. `None`: it is at the top.
@@ -157,13 +151,17 @@ impl Cgroup {
     pub fn make(&self) -> Result<(), String> {
         let mut is_new = false;
         for directory in self.directories() {
-            let made = fs::create_dir(directory).or_else(|error| match self.parent() {
-                Some(parent) if error.kind() == ErrorKind::NotFound => {
-                    parent.make_parent().map_err(io::Error::other)?;
-                    fs::create_dir(directory)
-                }
-                _ => Err(error),
-            });
+            let mut made = fs::create_dir(directory);
+            // Another process removes the parent whenever it is empty.
+            for _ in 0..CREATIONS_MAX {
+                let is_orphan = made.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+                let Some(parent) = self.parent().filter(|_| is_orphan) else { break };
+                let prepared = parent.make_parent();
+                made = fs::create_dir(directory).map_err(|error| match prepared {
+                    Ok(()) => error,
+                    Err(why) => io::Error::new(error.kind(), why),
+                });
+            }
             match made {
                 Ok(()) => is_new = true,
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
@@ -173,6 +171,8 @@ impl Cgroup {
         if !is_new {
             return Ok(()); // already in use, perhaps with new limits
         }
+        // Another process may have made the parent, and not enabled its limits yet.
+        self.parent().map_or(Ok(()), |parent| parent.divide_from_the_top())?;
         for (controller, seat) in &self.seats {
             if (*controller, seat.version) == (Controller::Cpuset, Version::V1) {
                 inherit_cpuset(&seat.directory)?;
@@ -230,7 +230,8 @@ impl Cgroup {
         let apply = |(file, value): &(&str, String)| write(&directory.join(file), value);
         // The limit of memory must not exceed that of memory and swap. If both are raised, they
         // have to be written in the opposite order.
-        let refused: Vec<_> = settings.iter().filter(|one| apply(one).is_err()).collect();
+        let mut refused: Vec<_> = settings.iter().filter(|one| apply(one).is_err()).collect();
+        refused.retain(|(file, _)| !SWAP_MOST.contains(file) || directory.join(file).exists());
         refused.into_iter().rev().try_for_each(apply)
     }
 
@@ -260,7 +261,7 @@ impl Cgroup {
         memory_low(&self.seats.get(&Controller::Memory)?.directory)
     }
 
-    /// Sets the weight for block devices. Most I/O schedulers do not support weights.
+    /// Sets the weight for block devices. Each I/O scheduler that supports weights has a file of its own.
     fn weigh_io(&self) -> Result<(), String> {
         let (Some(seat), Some(weight)) = (self.seats.get(&Controller::Io), self.limits.io_weight)
         else {
@@ -270,11 +271,8 @@ impl Cgroup {
             Version::V1 => ["blkio.weight", "blkio.bfq.weight"],
             Version::V2 => ["io.weight", "io.bfq.weight"],
         };
-        let mut files = files.iter().map(|file| seat.directory.join(file));
-        match files.find(|file| file.exists()) {
-            Some(file) => write(&file, &weight.to_string()),
-            None => Ok(()),
-        }
+        let files = files.iter().map(|file| seat.directory.join(file));
+        files.filter(|file| file.exists()).try_for_each(|file| write(&file, &weight.to_string()))
     }
 
     /// Moves the calling process into the group. The process must have a single thread.
