@@ -1,5 +1,6 @@
 //! Sends the requests of a framework to the master: after changes, and again from time to time. Pure.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use types::{Constraint, MAX_REQUESTS, Resources, TaskRequest};
@@ -11,6 +12,15 @@ const SPACING_MS: u64 = 50;
 /// Interval at which the list is repeated while something waits, in milliseconds. It corrects numbers that the master
 /// has counted differently.
 const REPEAT_MS: u64 = 10_000;
+/// Number of requests in a list for which the spacing grows by a millisecond. Reading a long list takes time.
+const REQUESTS_PER_MS: usize = 5;
+/// Numbers of requests at the beginning and at the end of a long list that are always sent. The end has the newest ones.
+const FIRST: usize = 40;
+const LAST: usize = 10;
+/// Number of the requests between them that are sent at a time.
+const PAGE: usize = MAX_REQUESTS - FIRST - LAST;
+/// Time for which a page is sent, in milliseconds. It is out of step with frameworks that change their list each second.
+const PAGE_MS: u64 = 1_300;
 
 /// The requests that the master knows.
 #[derive(Debug, Default)]
@@ -31,6 +41,34 @@ struct Sent {
     timer_ms: Option<u64>,
     /// True if the list has to be sent even if it has not changed.
     must_repeat: bool,
+    /// Number of requests when the list was read last.
+    length: usize,
+    /// Counts the pages that have had their turn.
+    page: usize,
+    /// When the turn of the present page ends. `None`: the whole list is sent.
+    page_ends_ms: Option<u64>,
+}
+
+impl Sent {
+    fn spacing_ms(&self) -> u64 {
+        SPACING_MS.max((self.length / REQUESTS_PER_MS) as u64)
+    }
+
+    /// Removes those of the `ready` requests whose turn it is not, if the master does not take all.
+    fn keep_page(&mut self, ready: &mut Vec<TaskRequest>, now_ms: u64) {
+        if ready.len() <= MAX_REQUESTS {
+            self.page_ends_ms = None;
+            return;
+        }
+        if self.page_ends_ms.take_if(|ends_ms| *ends_ms <= now_ms).is_some() {
+            self.page += 1;
+        }
+        self.page_ends_ms.get_or_insert(now_ms + PAGE_MS.max(self.spacing_ms()));
+        let last = ready.len() - LAST;
+        let begin = FIRST + self.page % (last - FIRST).div_ceil(PAGE) * PAGE;
+        ready.drain(last.min(begin + PAGE)..last);
+        ready.drain(FIRST..begin);
+    }
 }
 
 /// When to read the list.
@@ -65,7 +103,7 @@ impl Requests {
     /// Returns when to read the list after a turn of the framework, which may have changed it.
     pub(crate) fn turned(&mut self, now_ms: u64) -> When {
         if let Some(sent) = &mut self.state {
-            let due_ms = sent.read_ms.map_or(now_ms, |read_ms| read_ms + SPACING_MS);
+            let due_ms = sent.read_ms.map_or(now_ms, |read_ms| read_ms + sent.spacing_ms());
             sent.due_ms = Some(sent.due_ms.map_or(due_ms, |before| before.min(due_ms)));
         }
         self.look(now_ms)
@@ -93,6 +131,10 @@ impl Requests {
         let sent = self.state.as_mut()?;
         let (without_tasks, list): (Vec<_>, _) = list.into_iter().partition(|it| it.count == 0);
         let mut list = merge_requests(list);
+        sent.length = list.len();
+        let held = list.split_off(list.partition_point(|it| it.waits_for.is_none()));
+        sent.keep_page(&mut list, now_ms);
+        list.extend(held);
         let is_delayed = |it: &TaskRequest| it.waits_for.is_some() && it.validate().is_ok();
         list.extend(without_tasks.into_iter().filter(is_delayed));
         list.truncate(MAX_REQUESTS);
@@ -104,7 +146,7 @@ impl Requests {
             (sent.sent_ms, sent.must_repeat) = (now_ms, false);
             sent.list = Some(list.clone());
         }
-        sent.due_ms = (!list.is_empty()).then_some(sent.sent_ms + REPEAT_MS);
+        sent.due_ms = sent.page_ends_ms.or((!list.is_empty()).then_some(sent.sent_ms + REPEAT_MS));
         send.then_some(list)
     }
 }
@@ -119,26 +161,32 @@ pub fn delayed_replacement(name: impl Into<String>) -> TaskRequest {
 }
 
 /// Returns the list as it is sent: requests for equal tasks are merged under the name of the first one, unless their
-/// places depend on each other, and those that can start come first. Longer lists are cut off.
+/// places depend on each other, and those that can start come first. The master takes 100 requests at a time, so those
+/// of a longer list take turns.
 pub fn merge_requests(list: Vec<TaskRequest>) -> Vec<TaskRequest> {
     let mut merged: Vec<TaskRequest> = Vec::new();
+    let mut by_name: HashMap<String, Vec<usize>> = HashMap::new();
     for request in list.into_iter().filter(|request| request.count > 0) {
         let mut constraints = request.constraints.iter();
         let is_alone = !request.spread && !request.gang;
         let is_alone = is_alone && !constraints.any(Constraint::is_of_siblings);
-        let is_same = |other: &&mut TaskRequest| {
-            (is_alone || other.name == request.name) && other.is_like(&request)
+        let namesakes = by_name.entry(request.name.clone()).or_default();
+        let place = match is_alone {
+            true => merged.iter().position(|other| other.is_like(&request)),
+            false => namesakes.iter().copied().find(|place| merged[*place].is_like(&request)),
         };
-        match merged.iter_mut().find(is_same) {
+        match place.map(|place| &mut merged[place]) {
             Some(same) => {
                 same.count = same.count.saturating_add(request.count);
                 same.since_ms = same.since_ms.into_iter().chain(request.since_ms).min();
             }
-            None => merged.push(request),
+            None => {
+                namesakes.push(merged.len());
+                merged.push(request);
+            }
         }
     }
     merged.sort_by_key(|request| request.waits_for.is_some());
-    merged.truncate(MAX_REQUESTS);
     merged
 }
 
@@ -260,7 +308,25 @@ mod tests {
         let lines = lines(&merged);
         assert_eq!(lines[0], "job 3: 5 tasks wait for an agent with cpus:1 free");
         assert_eq!(lines[2], "job 2 waits for job 1 to end");
-        let many = (0..500).map(|cpus| request("job", f64::from(cpus) + 1.0, 1));
-        assert_eq!(merge_requests(many.collect()).len(), MAX_REQUESTS);
+    }
+
+    #[test]
+    fn each_request_of_a_long_list_gets_its_turn() {
+        for length in [101, 150, 151, 1_001] {
+            let spread = |number| TaskRequest { spread: true, ..request(&format!("app {number}"), 1.0, 1) };
+            let all = Vec::from_iter((0..length).map(spread));
+            let (mut requests, mut now_ms) = (Requests::default(), 0);
+            let mut seen = std::collections::BTreeSet::new();
+            requests.subscribed(true);
+            for _ in 0..length / PAGE {
+                let sent = requests.read(now_ms, all.clone()).unwrap();
+                assert!(sent.len() <= MAX_REQUESTS);
+                assert_eq!((sent.first(), sent.last()), (all.first(), all.last()));
+                seen.extend(sent.into_iter().map(|it| it.name));
+                let When::After(wait) = requests.look(now_ms) else { panic!("no next page") };
+                now_ms += wait.as_millis() as u64;
+            }
+            assert_eq!(seen.len(), length);
+        }
     }
 }

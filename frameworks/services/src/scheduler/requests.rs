@@ -5,7 +5,7 @@ use std::num::NonZero;
 use api::kept_room::KEPT_MAX;
 use sdk::placement::{Constraint, Survey};
 use small_code::SortIndirect;
-use types::{MAX_REQUESTS, TaskRequest};
+use types::TaskRequest;
 
 use super::ServiceScheduler;
 use super::launch::is_former;
@@ -26,7 +26,7 @@ impl ServiceScheduler {
         let due = self.pending.iter().filter_map(|path| self.services.get(path));
         let mut due: Vec<_> = due.filter(|service| service.due > 0).collect();
         due.sort_indirect_by_key(|service| service.due_since_ms);
-        let requests = due.into_iter().take(MAX_REQUESTS).filter_map(|service| {
+        let requests = due.into_iter().filter_map(|service| {
             let (aim, definition) = self.aim(&service.path)?;
             let app = &definition.app;
             let members = service.members.iter();
