@@ -130,6 +130,12 @@ pub enum Error {
          be written. The log messages say which"
     )]
     Superseded,
+    /// A method of a framework with an election has not returned.
+    #[error(
+        "a method of the framework has not returned for three minutes, so another scheduler may lead: run slow work on \
+         another thread"
+    )]
+    Hung,
     /// The framework has an access token, and its state is on the masters.
     #[error(
         "a scheduler with an access token cannot store its state on the masters: use a state file \

@@ -278,6 +278,10 @@ async fn look_up_one(masters: &Masters) -> Result<SocketAddr> {
 /// Starts a node at an address that the master can reach.
 async fn bind(options: &Options, master: SocketAddr, security: Security) -> Result<Node> {
     let mut builder = Node::builder().workers(1).local_users();
+    if options.kept_in.has_election() {
+        // The leadership is renewed while a method of the framework runs.
+        builder = builder.workers(2).reserve_worker();
+    }
     if options.served_on.is_some() {
         builder = builder.shed_load();
     }

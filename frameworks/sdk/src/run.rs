@@ -58,7 +58,13 @@ pub fn run<F: Framework>(framework: F, info: FrameworkInfo) -> Result {
 /// # Errors
 /// See [`run`].
 pub fn run_with<F: Framework>(framework: F, info: FrameworkInfo, options: Options) -> Result {
-    let ran = libproc::run_alone(async { Ok(run_async(framework, info, options).await) });
+    block_on(options.kept_in.has_election(), run_async(framework, info, options))
+}
+
+/// Runs a framework's program. Only one with an election needs a second thread.
+pub(crate) fn block_on(has_election: bool, program: impl Future<Output = Result>) -> Result {
+    let main = async { Ok(program.await) };
+    let ran = if has_election { libproc::run(main) } else { libproc::run_alone(main) };
     ran.unwrap_or_else(|error| Err(Error::Node(error)))
 }
 
@@ -161,11 +167,18 @@ impl Running {
     fn finish(mut self) -> Boxed<ExitCode> {
         Box::pin(async move {
             let mut asked = false;
+            let hang = self.candidacy.is_some().then(|| leading::hang(&self.node, leading::HANG));
+            let mut hang = hang.unwrap_or_else(|| Box::pin(std::future::pending()));
             let result = loop {
                 tokio::select! {
                     biased;
                     result = self.handle.ended() => break result,
                     () = leading::lost(self.candidacy.as_mut()) => break Err(Error::Superseded),
+                    () = &mut hang => {
+                        // A shutdown would wait for the framework.
+                        leading::resign(self.candidacy).await;
+                        return Err(Error::Hung);
+                    }
                     interrupt = self.interrupts.next() => {
                         if asked {
                             return Ok(interrupt.exit_code());

@@ -4,9 +4,11 @@
 
 mod siblings;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZero;
 use std::str::FromStr;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use regex::{Regex, RegexBuilder};
 
@@ -22,6 +24,8 @@ pub const AGENT: &str = "@agent";
 const TEXT_MAX: usize = 1_024;
 /// Maximum size of a compiled pattern, in bytes.
 const PATTERN_MAX: usize = 1 << 20;
+/// Number of new patterns after which those that no rule has are forgotten.
+const SWEEP_AFTER: usize = 64;
 /// Maximum value of a number, and its maximum length in bytes. The attributes of agents have the same limits.
 const NUMBER_MAX: f64 = 1e12;
 const NUMBER_BYTES_MAX: usize = 64;
@@ -32,7 +36,7 @@ pub struct Rule {
     field: String,
     operator: Operator,
     value: Option<String>,
-    pattern: Option<Regex>,
+    pattern: Option<Arc<Regex>>,
 }
 
 /// Operator of a constraint.
@@ -281,10 +285,22 @@ fn is_same(value: Option<&str>, wanted: Option<&str>) -> bool {
     value == wanted || numbers.is_some_and(|(value, wanted)| value == wanted)
 }
 
-fn pattern(text: &str) -> Result<Regex, BadConstraint> {
+/// Compiles a pattern. That takes a millisecond and 70 KB, so rules share the result.
+fn pattern(text: &str) -> Result<Arc<Regex>, BadConstraint> {
+    static KEPT: Mutex<BTreeMap<String, Arc<Regex>>> = Mutex::new(BTreeMap::new());
+    let kept = || KEPT.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = kept().get(text) {
+        return Ok(known.clone());
+    }
     let whole = format!("^(?:{text})$");
     let built = RegexBuilder::new(&whole).size_limit(PATTERN_MAX).build();
-    built.map_err(|_| BadConstraint::Pattern(text.to_owned()))
+    let built = Arc::new(built.map_err(|_| BadConstraint::Pattern(text.to_owned()))?);
+    let mut kept = kept();
+    if kept.len().is_multiple_of(SWEEP_AFTER) {
+        kept.retain(|_, pattern| Arc::strong_count(pattern) > 1);
+    }
+    kept.insert(text.to_owned(), built.clone());
+    Ok(built)
 }
 
 impl FromStr for Rule {

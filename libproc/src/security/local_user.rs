@@ -3,7 +3,9 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::{LocalUser, Origin, is_local_address};
@@ -46,15 +48,35 @@ pub(crate) fn own_user() -> LocalUser {
     LocalUser::Known(uzers::get_effective_uid())
 }
 
+/// The latest answers of the user database. A request with thousands of items asks for the same user for each.
+struct Recent<K, V>(Mutex<Vec<(K, V, Instant)>>);
+
+impl<K: PartialEq, V: Clone> Recent<K, V> {
+    const VALID: Duration = Duration::from_millis(20);
+
+    fn get(&self, key: K, look_up: impl FnOnce() -> V) -> V {
+        let mut answers = self.0.lock();
+        answers.retain(|(_, _, since)| since.elapsed() < Self::VALID);
+        if let Some((_, value, _)) = answers.iter().find(|(known, ..)| *known == key) {
+            return value.clone();
+        }
+        drop(answers); // the database can be on another machine
+        let value = look_up();
+        self.0.lock().push((key, value.clone(), Instant::now()));
+        value
+    }
+}
+
 /// Returns the name of a user, if it has one.
 pub(crate) fn user_name(uid: u32) -> Option<String> {
-    let known = uzers::get_user_by_uid(uid)?;
-    known.name().to_str().map(str::to_owned)
+    static NAMES: Recent<u32, Option<String>> = Recent(Mutex::new(Vec::new()));
+    NAMES.get(uid, || uzers::get_user_by_uid(uid)?.name().to_str().map(str::to_owned))
 }
 
 /// Returns the user with this name.
 pub(crate) fn user_named(name: &str) -> Option<LocalUser> {
-    uzers::get_user_by_name(name).map(|user| LocalUser::Known(user.uid()))
+    static IDS: Recent<String, Option<u32>> = Recent(Mutex::new(Vec::new()));
+    IDS.get(name.to_owned(), || Some(uzers::get_user_by_name(name)?.uid())).map(LocalUser::Known)
 }
 
 /// Returns true if another user than that of the caller listens on the address that the caller

@@ -171,6 +171,11 @@ impl KeptIn {
         }
     }
 
+    /// Returns true if several schedulers can share this state.
+    pub(crate) fn has_election(&self) -> bool {
+        matches!(self, KeptIn::Masters { .. } | KeptIn::ZooKeeper(_))
+    }
+
     /// Returns the election for this state, if several schedulers can share it. `state` is the open
     /// state.
     pub(crate) fn election(&self, state: Option<&State>) -> Option<Box<dyn Contest>> {

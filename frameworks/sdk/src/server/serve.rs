@@ -8,8 +8,8 @@ use super::identity::{Identity, identity_of};
 use super::owner::{OWNER, Owner};
 use super::reporter::Reporter;
 use super::{ApiServer, Served};
-use crate::error::{Error, Result};
-use crate::run::{Options, run_beside};
+use crate::error::Result;
+use crate::run::{Options, block_on, run_beside};
 use crate::start::Remote;
 
 /// Label with the id of the process that serves the API. Clients and the console find it there.
@@ -17,13 +17,12 @@ pub const LABEL: &str = api::work::SERVER_LABEL;
 /// Label of frameworks that tell the masters which uploads they need. Commands check it before they upload files.
 pub const KEEPS_UPLOADS: &str = "tepui.keeps-uploads";
 
-/// Runs a framework and its API on this thread, until the framework ends.
+/// Runs a framework and its API until the framework ends.
 ///
 /// # Errors
 /// See [`run`](crate::run()).
 pub fn run<F: Served>(framework: F, info: FrameworkInfo, options: Options) -> Result {
-    let serve = async { Ok(serve(framework, info, options, |_, _| {}).await) };
-    libproc::run_alone(serve).unwrap_or_else(|error| Err(Error::Node(error)))
+    block_on(options.kept_in.has_election(), serve(framework, info, options, |_, _| {}))
 }
 
 /// Runs a framework and its API, by default on the port [`Served::PORT`]. If several schedulers share their state,

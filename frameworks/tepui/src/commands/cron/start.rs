@@ -54,5 +54,5 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     });
     let kept =
         Kept { name: &args.name, port: args.port, state: args.state.as_ref(), reserves_for: None };
-    commands::alone(args.start.serve(timetable, kept, |_| {}))
+    commands::on_every_core(args.start.serve(timetable, kept, |_| {}))
 }

@@ -150,7 +150,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     });
     let kept =
         Kept { name: &name, port: args.port, state: args.state.as_ref(), reserves_for: None };
-    commands::alone(async {
+    commands::on_every_core(async {
         if settings.name.is_none() {
             settings.name = distinguishing_name(&start).await;
         }

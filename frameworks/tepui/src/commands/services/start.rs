@@ -49,7 +49,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode> {
-    commands::alone(async {
+    commands::on_every_core(async {
         let names = match args.dns {
             Some(address) => Some(bind_names(address, args).await?),
             None => None,
