@@ -131,7 +131,7 @@ impl Courier<'_> {
         let mut reason = "none has it".to_owned();
         for _ in 0..location.sources.len() {
             let (keeper, ticket) = location.sources[0].clone();
-            let request = ReadPiece { digest: location.digest, ticket, offset };
+            let request = ReadPiece { digest: location.digest, ticket, offset, length: None };
             reason = match self.master.parts().0.ask_within(&keeper, request, ANSWER).await {
                 Ok(Ok(Piece(bytes))) if bytes.is_empty() => "its copy is too short".to_owned(),
                 Ok(Ok(Piece(bytes))) => return Ok(bytes),

@@ -187,6 +187,7 @@ pub fn merge_requests(list: Vec<TaskRequest>) -> Vec<TaskRequest> {
         }
     }
     merged.sort_by_key(|request| request.waits_for.is_some());
+    merged.truncate(merged.partition_point(|it| it.waits_for.is_none()).max(MAX_REQUESTS));
     merged
 }
 

@@ -148,8 +148,9 @@ impl Files {
         listed.await
     }
 
-    /// Returns the piece at an offset. It is empty at the end of the file.
-    pub(super) async fn read(&self, digest: UploadDigest, offset: u64) -> io::Result<Vec<u8>> {
+    /// Returns the piece at an offset, with at most `length` bytes. It is empty at the end of the file.
+    pub(super) async fn read(&self, digest: UploadDigest, offset: u64, length: Option<usize>) -> io::Result<Vec<u8>> {
+        let length = length.unwrap_or(PIECE_BYTES).min(PIECE_BYTES);
         let storage = self.storage.clone();
         let read = self.reader.run(move || {
             let mut piece = Vec::new();
@@ -158,13 +159,13 @@ impl Files {
                     let file = lock(files).get(&digest).cloned();
                     let mut file = io::Cursor::new(file.ok_or(io::ErrorKind::NotFound)?);
                     file.set_position(offset);
-                    file.take(PIECE_BYTES as u64).read_to_end(&mut piece)?
+                    file.take(length as u64).read_to_end(&mut piece)?
                 }
                 Storage::Directory(directory) => {
                     let mut file = File::open(directory.file(digest))?;
                     file.seek(SeekFrom::Start(offset))?;
-                    piece.reserve(PIECE_BYTES);
-                    file.take(PIECE_BYTES as u64).read_to_end(&mut piece)?
+                    piece.reserve(length);
+                    file.take(length as u64).read_to_end(&mut piece)?
                 }
             };
             Ok(piece)
@@ -448,7 +449,8 @@ mod tests {
             assert_eq!(files.list().await.unwrap(), []);
             incoming.append(b"cd".to_vec(), true).await.unwrap();
             assert_eq!(files.list().await.unwrap(), [digest]);
-            assert_eq!(files.read(digest, 1).await.unwrap(), b"bcd");
+            assert_eq!(files.read(digest, 1, None).await.unwrap(), b"bcd");
+            assert_eq!(files.read(digest, 1, Some(2)).await.unwrap(), b"bc");
             files.remove(digest);
             store(&files, Hasher::digest_of(b""), b"").await.unwrap();
             assert_eq!(files.list().await.unwrap(), [Hasher::digest_of(b"")]);

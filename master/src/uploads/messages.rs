@@ -319,7 +319,7 @@ impl Handler<ReadUpload> for MasterProcess {
         let node = ctx.node().clone();
         let read = async move {
             for (keeper, ticket) in location?.sources {
-                let request = ReadPiece { digest, ticket, offset };
+                let request = ReadPiece { digest, ticket, offset, length: None };
                 if let Ok(Ok(piece)) = node.ask_within(&keeper, request, PIECE_WITHIN).await {
                     return Ok(piece);
                 }

@@ -31,7 +31,14 @@ protocol! {
     /// Messages to the process [`KEEPER`] of a master.
     pub protocol Keeping {
         /// Returns up to [`PIECE_BYTES`] of an upload.
-        message ReadPiece { digest: UploadDigest, ticket: Ticket, offset: u64 } -> Result<Piece, NoPiece>;
+        message ReadPiece {
+            digest: UploadDigest,
+            ticket: Ticket,
+            offset: u64,
+            /// A lower limit in bytes. Masters of 0.1.8 ignore it.
+            #[serde(default)]
+            length: Option<usize>,
+        } -> Result<Piece, NoPiece>;
         /// Reports that the content of an upload did not match its digest. The keeper checks its file.
         message CheckUpload { digest: UploadDigest, ticket: Ticket };
     }
