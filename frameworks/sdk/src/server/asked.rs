@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use libproc::http::{ClientIp, HeaderMap, Method, Request, StatusCode};
+use mesos_api::codec::bounds::MAX_MEMORY_BYTES;
 use serde_json::Value;
 
 use super::Refusal;
@@ -53,10 +54,15 @@ impl Asked {
     /// Parses the body as JSON, in the encodings that are accepted for files.
     ///
     /// # Errors
-    /// The body is not JSON.
+    /// The body is not JSON, or its value would need more memory than the master allows for a call.
     pub fn json(&self) -> Result<Value, Refusal> {
         let text = libproc::text::decode(&self.body);
         let text = text.map_err(|error| Refusal::bad(format!("the body is not text: {error}")))?;
+        if memory_of(&text) > MAX_MEMORY_BYTES {
+            let limit = MAX_MEMORY_BYTES >> 20;
+            let why = format!("the body needs more than {limit} MiB of memory: send its items in several requests");
+            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, why));
+        }
         let json = serde_json::from_str(&text);
         json.map_err(|error| Refusal::bad(format!("the body is not JSON: {error}")))
     }
@@ -71,6 +77,25 @@ impl Asked {
         let message = format!("{} is not for /{}", self.method, self.path.join("/"));
         Refusal::new(StatusCode::METHOD_NOT_ALLOWED, message)
     }
+}
+
+/// Estimates the bytes of the [`Value`] of a JSON text, without building it.
+fn memory_of(json: &str) -> usize {
+    const OBJECT: usize = 640; // the first node of its map
+    const ITEM: usize = 2 * size_of::<Value>(); // lists and maps are half empty at worst
+    let (mut bytes, mut is_text, mut is_escaped) = (json.len(), false, false);
+    for byte in json.bytes() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'"' => is_text = !is_text,
+            _ if is_text => is_escaped = byte == b'\\',
+            b'{' => bytes += OBJECT,
+            b'[' => bytes += 2 * ITEM,
+            b',' | b':' => bytes += ITEM,
+            _ => {}
+        }
+    }
+    bytes
 }
 
 /// Parameters of a query, in order. Names can repeat.
@@ -119,6 +144,17 @@ mod tests {
         assert!(request.query.is_set("force") && !request.query.is_set("x"));
         assert!(request.json().is_ok());
         assert_eq!(asked(Method::POST, "/apps", "\u{feff}[1]\r\n").json().unwrap()[0], 1);
+    }
+
+    #[test]
+    fn body_that_would_fill_the_memory_is_refused_but_long_text_is_not() {
+        let status = |body: String| {
+            let asked = Asked { body: body.into(), ..asked(Method::POST, "/job", "") };
+            asked.json().err().map(|refusal| refusal.status)
+        };
+        let objects = "{},".repeat(500_000);
+        assert_eq!(status(format!("[{objects}0]")), Some(StatusCode::PAYLOAD_TOO_LARGE));
+        assert_eq!(status(format!(r#"["\"{objects}"]"#)), None);
     }
 
     #[test]

@@ -134,17 +134,31 @@ impl<F: Served> ApiServer<F> {
         self.later_for((requester, action), reads, ctx, |mut handle| async move {
             handle.requester = represented(handle.requester, &handle.framework, &request).await;
             let asked = Asked::from(request);
-            let room = match asked.method {
-                Method::GET => Ok(()),
-                _ => handle.check_room(asked.body.len()).await,
+            let page = async {
+                if asked.method != Method::GET {
+                    check_sender(&handle, asked.body.len()).await?;
+                    handle.check_room(asked.body.len()).await?;
+                }
+                F::page(handle, asked).await
             };
-            let page = match room {
-                Ok(()) => F::page(handle, asked).await,
-                Err(full) => Err(full.into()),
-            };
-            page.unwrap_or_else(|refusal| refusal.response(&F::refused(&refusal)))
+            page.await.unwrap_or_else(|refusal| refusal.response(&F::refused(&refusal)))
         })
     }
+}
+
+/// Refuses a large body of a client that may run nothing, before the body is parsed. A small one is parsed first, so that
+/// the refusal and the audit log can name what it asks for.
+async fn check_sender<F: Served>(handle: &FrameworkHandle<F>, bytes: usize) -> Result<(), super::Refusal> {
+    const SMALL_MAX: usize = 64 << 10;
+    if !F::CHECKS_USERS || bytes <= SMALL_MAX {
+        return Ok(());
+    }
+    let check = |_: &mut F, calls: &mut Calls| {
+        let rights = calls.client_rights();
+        let may_run = rights.operator || rights.grants.iter().any(|it| it.level >= api::access::Level::Run);
+        if may_run { calls.check_access() } else { calls.claim(&mut None) }
+    };
+    Ok(handle.ask(check).await??)
 }
 
 /// Returns the requester of a request that the master may have forwarded for a client.
