@@ -20,6 +20,7 @@
 
 mod draft;
 mod error;
+mod headers;
 mod output;
 mod pack;
 mod pieces;
@@ -32,6 +33,7 @@ mod unzip;
 use std::io::Read;
 
 pub use error::ArchiveError;
+pub use headers::{Limited, Tar};
 pub use output::{Access, OutputFile, write_file};
 pub use pack::{PackError, Packer};
 pub use pieces::{PieceReader, write_pieces};
@@ -49,7 +51,7 @@ pub const ENTRIES_MAX: usize = 2_000_000;
 /// The archive is damaged, has an entry that is neither a file nor a directory nor a link, or leads outside the
 /// directory; or the disk is full.
 pub fn untar(from: impl Read, tree: &mut Tree<'_>) -> Result<(), ArchiveError> {
-    let mut archive = tar::Archive::new(from);
+    let mut archive = Tar::new(from);
     for (i, entry) in archive.entries().map_err(ArchiveError::Read)?.enumerate() {
         if i >= ENTRIES_MAX {
             return Err(ArchiveError::Entries);

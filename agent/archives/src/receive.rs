@@ -6,8 +6,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use tar::{Archive, Entries, Entry, EntryType};
+use tar::{Entry, EntryType};
 
+use crate::Tar;
 use crate::{Access, ArchiveError, OutputFile, Settings, Shown, Tree};
 
 /// Bytes with which an archive shows whether it contains a directory: at most two long names, and three headers.
@@ -51,14 +52,14 @@ pub fn receive(
     to: &Path,
     missing: MissingDirectories,
 ) -> Result<(), ArchiveError> {
-    receive_entries(&mut Archive::new(&mut from), to, missing)?;
+    receive_entries(&mut Tar::new(&mut from), to, missing)?;
     // The end of the archive: its sender must be able to write it.
     io::copy(&mut from, &mut io::sink()).map_err(ArchiveError::Read)?;
     Ok(())
 }
 
 fn receive_entries(
-    archive: &mut Archive<impl Read>,
+    archive: &mut Tar<impl Read>,
     to: &Path,
     missing: MissingDirectories,
 ) -> Result<(), ArchiveError> {
@@ -84,7 +85,7 @@ fn receive_entries(
 }
 
 /// Returns the copied file or directory itself, with which the archive begins.
-fn first<'a, R: Read>(entries: &mut Entries<'a, R>) -> Result<Entry<'a, R>, ArchiveError> {
+fn first<'a, R: Read + 'a>(entries: &mut impl Iterator<Item = io::Result<Entry<'a, R>>>) -> Result<Entry<'a, R>, ArchiveError> {
     let missing = || Err(io::ErrorKind::UnexpectedEof.into());
     let first = entries.next().unwrap_or_else(missing);
     let first = first.map_err(ArchiveError::Read)?;
@@ -104,7 +105,7 @@ fn first<'a, R: Read>(entries: &mut Entries<'a, R>) -> Result<Entry<'a, R>, Arch
 pub fn receive_to_stream(from: impl Read, to: &mut impl Write) -> Result<(), ArchiveError> {
     let mut from = Recorder { from, start: Some(Vec::new()) };
     let written = ArchiveError::write(Path::new("standard output"));
-    if !copy_content(&mut Archive::new(&mut from), to)? {
+    if !copy_content(&mut Tar::new(&mut from), to)? {
         let start = from.start.take().unwrap_or_default();
         to.write_all(&start).map_err(&written)?;
         io::copy(&mut from, to).map_err(&written)?;
@@ -116,7 +117,7 @@ pub fn receive_to_stream(from: impl Read, to: &mut impl Write) -> Result<(), Arc
 
 /// Copies the content of a file. Returns false if it is a directory.
 fn copy_content(
-    archive: &mut Archive<impl Read>,
+    archive: &mut Tar<impl Read>,
     to: &mut impl Write,
 ) -> Result<bool, ArchiveError> {
     let mut first = first(&mut archive.entries().map_err(ArchiveError::Read)?)?;

@@ -88,7 +88,7 @@ impl Archive {
     }
 
     pub(crate) fn read(path: PathBuf, file: File) -> Result<Archive, ImageError> {
-        let mut archive = tar::Archive::new(file);
+        let mut archive = archives::Tar::new(file);
         let mut files = BTreeMap::new();
         let entries = archive.entries_with_seek().map_err(ImageError::Read)?;
         for (number, entry) in entries.enumerate() {

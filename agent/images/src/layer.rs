@@ -64,7 +64,7 @@ pub(crate) fn unpack(
         ..Settings::default()
     };
     let mut tree = Tree::new(into, settings)?;
-    let mut archive = tar::Archive::new(tar);
+    let mut archive = archives::Tar::new(tar);
     for (i, entry) in archive.entries().map_err(ImageError::Read)?.enumerate() {
         if i >= ENTRIES_MAX {
             return Err(ArchiveError::Entries.into());
