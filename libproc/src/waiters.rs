@@ -1,5 +1,6 @@
 //! Who waits for a process: for its exit, or for room in its mailbox.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -27,12 +28,21 @@ pub(crate) enum Waiters {
 pub(crate) struct ManyWaiters {
     /// Waiters for the exit, except other nodes.
     watchers: Vec<Watcher>,
+    /// Processes that are still among the `watchers`, but have unlinked. They are removed together.
+    unlinked: BTreeSet<Handle>,
     /// Other nodes that wait for the exit, by address. A process can have 100,000 of them.
     peers: SortedMap<SocketAddr, PeerWatch>,
     /// Waiters for room in the mailbox.
     room: Room,
     /// Number of messages that connections hold back for the process.
     held: usize,
+}
+
+impl ManyWaiters {
+    fn remove_unlinked(&mut self) {
+        let unlinked = std::mem::take(&mut self.unlinked);
+        self.watchers.retain(|it| !matches!(it, Watcher::Process(at) if unlinked.contains(at)));
+    }
 }
 
 impl Waiters {
@@ -46,7 +56,11 @@ impl Waiters {
             *self = Waiters::Linked(*at);
             return;
         }
-        let watchers = &mut self.many().watchers;
+        let many = self.many();
+        if matches!(&watcher, Watcher::Process(at) if many.unlinked.contains(at)) {
+            many.remove_unlinked();
+        }
+        let watchers = &mut many.watchers;
         if watchers.len() == watchers.capacity() {
             // Remove tasks that have stopped waiters before the list grows.
             watchers.retain(|other| !matches!(other, Watcher::Task(task) if task.is_closed()));
@@ -58,6 +72,20 @@ impl Waiters {
     pub(crate) fn unwatch_peer(&mut self, address: SocketAddr) {
         if let Waiters::Many(many) = self {
             many.peers.remove(&address);
+        }
+    }
+
+    /// Removes the link of a process.
+    pub(crate) fn unlink(&mut self, process: Handle) {
+        match self {
+            Waiters::Linked(at) if *at == process => *self = Waiters::None,
+            Waiters::None | Waiters::Linked(_) => {}
+            Waiters::Many(many) => {
+                many.unlinked.insert(process);
+                if 2 * many.unlinked.len() >= many.watchers.len() {
+                    many.remove_unlinked();
+                }
+            }
         }
     }
 
@@ -76,7 +104,7 @@ impl Waiters {
         match self {
             Waiters::None => 0,
             Waiters::Linked(_) => 1,
-            Waiters::Many(many) => many.watchers.len() + many.peers.len(),
+            Waiters::Many(many) => many.watchers.len().saturating_sub(many.unlinked.len()) + many.peers.len(),
         }
     }
 
@@ -127,7 +155,8 @@ impl Waiters {
         match self {
             Waiters::None => Vec::new(),
             Waiters::Linked(at) => vec![Watcher::Process(at)],
-            Waiters::Many(many) => {
+            Waiters::Many(mut many) => {
+                many.remove_unlinked();
                 let peers = many.peers.into_values().map(Watcher::Peer);
                 many.watchers.into_iter().chain(peers).collect()
             }
@@ -171,8 +200,11 @@ mod tests {
             waiters.watch(process(index));
             assert_eq!(waiters.watcher_count(), index as usize + 1);
         }
-        waiters.unwatch(|watcher| matches!(watcher, Watcher::Process(at) if at.index == 1));
-        assert_eq!(indices(waiters), [0, 2]);
+        waiters.unlink(Handle { index: 1, generation: 1 });
+        assert_eq!(waiters.watcher_count(), 2);
+        waiters.watch(process(1));
+        waiters.unlink(Handle { index: 0, generation: 1 });
+        assert_eq!(indices(waiters), [2, 1]);
     }
 
     #[test]

@@ -27,8 +27,7 @@ impl Node {
             return peer.into_iter().for_each(|peer| peer.unlink(watcher, to));
         }
         if let Some(at) = self.locate(to) {
-            let process = |other: &Watcher| matches!(other, Watcher::Process(at) if *at == watcher);
-            self.unwatch(at, process);
+            self.change_waiters(at, |waiters| waiters.unlink(watcher));
         }
     }
 

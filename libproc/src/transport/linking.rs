@@ -1,5 +1,6 @@
 //! Links between processes of different nodes.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ impl Peer {
         }
         let watchers = state.links.entry(to.id().into()).or_default();
         let first = watchers.is_empty();
-        watchers.push((watcher, to.address()));
+        watchers.insert((watcher, to.address()));
         if first {
             state.outbox.link(to.id());
         }
@@ -48,7 +49,7 @@ impl Peer {
         let Some(watchers) = state.links.get_mut(id) else {
             return;
         };
-        watchers.retain(|other| *other != (watcher, to.address()));
+        watchers.remove(&(watcher, to.address()));
         if watchers.is_empty() {
             state.links.remove(id);
             state.outbox.unlink(id);
@@ -103,7 +104,7 @@ impl Peer {
 pub(super) fn tell(
     node: &Node,
     id: Box<str>,
-    watchers: Vec<(Handle, SocketAddr)>,
+    watchers: BTreeSet<(Handle, SocketAddr)>,
     reason: &ExitReason,
 ) {
     for (watcher, exited) in exits(&id, watchers, reason) {
@@ -113,7 +114,7 @@ pub(super) fn tell(
 
 fn exits(
     id: &str,
-    watchers: Vec<(Handle, SocketAddr)>,
+    watchers: BTreeSet<(Handle, SocketAddr)>,
     reason: &ExitReason,
 ) -> impl Iterator<Item = (Handle, System)> {
     watchers.into_iter().map(move |(watcher, address)| {

@@ -17,7 +17,7 @@ mod room;
 mod stats;
 mod writing;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -87,7 +87,7 @@ pub(super) struct State {
     ask_ages: VecDeque<(Instant, u64)>,
     /// Links from local processes to processes of the peer: by remote id, the local processes and
     /// the address each of them used for the peer.
-    pub(super) links: HashMap<Box<str>, Vec<(Handle, SocketAddr)>>,
+    pub(super) links: HashMap<Box<str>, BTreeSet<(Handle, SocketAddr)>>,
     /// Local processes that the peer has linked to.
     pub(super) watched: HashMap<Box<str>, Handle>,
     pub(super) behind_held: BehindHeld,
