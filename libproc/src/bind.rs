@@ -348,7 +348,9 @@ fn reachable(bound: SocketAddr) -> SocketAddr {
     if !bound.ip().is_unspecified() {
         return bound;
     }
-    let ip = outward().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let documentation = std::net::Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
+    let of_ipv6 = || bound.is_ipv6().then(|| source_ip((documentation, 9).into()).ok())?;
+    let ip = outward().or_else(of_ipv6).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     SocketAddr::new(ip, bound.port())
 }
 
