@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::budget::Budget;
 use super::builds::is_remote;
 use super::merging::unique;
 use super::ports;
@@ -37,6 +38,7 @@ pub(super) struct Base<'a> {
     pub(super) directory: &'a Path,
     /// Directory that `~` stands for.
     pub(super) home: Option<&'a str>,
+    pub(super) budget: &'a Budget,
 }
 
 impl Base<'_> {
@@ -130,7 +132,7 @@ impl Base<'_> {
             }
             "networks" | "models" => named(value, &Value::Null, at)?,
             "configs" | "secrets" => sources(&value, at)?,
-            "ports" => ports::long_forms(&value, at)?,
+            "ports" => ports::long_forms(&value, at, self.budget)?,
             "volumes" => self.mounts(&value, at)?,
             "build" => self.build(value, at)?,
             "extends" if value.is_string() => json!({"service": value}),
@@ -365,7 +367,7 @@ mod tests {
     use super::*;
 
     fn converted(service: Value) -> Result<Value, String> {
-        let base = Base { directory: Path::new("/project"), home: Some("/home/me") };
+        let base = Base { directory: Path::new("/project"), home: Some("/home/me"), budget: &Budget::default() };
         let mut file = json!({"services": {"web": service}});
         let fields = file.as_object_mut().unwrap();
         base.convert(fields).map_err(|flaw| flaw.path)?;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::budget::Budget;
 use super::interpolation::{Lookup, substitute};
 use crate::app::Flaw;
 
@@ -17,7 +18,7 @@ pub(super) fn parse_into(
     outer: Lookup<'_>,
     values: &mut BTreeMap<String, String>,
 ) -> Result<BTreeSet<String>, String> {
-    let (mut rest, mut unset) = (text, BTreeSet::new());
+    let (mut rest, mut unset, budget) = (text, BTreeSet::new(), Budget::default());
     loop {
         rest = rest.trim_start();
         if rest.is_empty() {
@@ -26,7 +27,7 @@ pub(super) fn parse_into(
         let here = rest;
         rest = match here.starts_with('#') {
             true => split_line(here).1,
-            false => entry(here, outer, values, &mut unset).map_err(|error| {
+            false => entry(here, outer, values, &mut unset, &budget).map_err(|error| {
                 let number = text[..text.len() - here.len()].matches('\n').count() + 1;
                 format!("line {number}: {error}")
             })?,
@@ -72,6 +73,7 @@ fn entry<'a>(
     outer: Lookup<'_>,
     values: &mut BTreeMap<String, String>,
     unset: &mut BTreeSet<String>,
+    budget: &Budget,
 ) -> Result<&'a str, String> {
     const BLANKS: [char; 3] = [' ', '\t', '\r'];
     let exported = text.strip_prefix("export");
@@ -97,8 +99,9 @@ fn entry<'a>(
     let value = match is_literal {
         true => value,
         false => {
-            let known = |name: &str| outer(name).or_else(|| values.get(name).cloned());
-            substitute(&value, &known, unset)?
+            let known = |name: &str| budget.value(|| outer(name).or_else(|| values.get(name).cloned()));
+            let substituted = substitute(&value, &known, unset);
+            budget.spend(0).and(substituted)?
         }
     };
     values.insert(name.to_owned(), value);

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use serde_json::Value;
 
+use super::budget::Budget;
 use super::canonical::Base;
 use super::findings::ignored;
 use super::interpolation::interpolate;
@@ -16,6 +18,8 @@ use crate::app::Flaw;
 
 /// Maximum depth of included files, and of services that extend others.
 const DEPTH_MAX: usize = 32;
+/// Bytes for which each reading of a file counts, besides its text.
+const READING_BYTES: usize = 4 << 10;
 /// Sections that an included project shares with ours.
 const SECTIONS: [&str; 6] = ["services", "volumes", "networks", "secrets", "configs", "models"];
 
@@ -79,6 +83,9 @@ pub(super) struct Loader<'a> {
     pub(super) unset: BTreeSet<String>,
     /// Keys without effect that are not part of the loaded content.
     pub(super) warnings: Vec<Flaw>,
+    budget: Budget,
+    /// The files that the services of the present document extend.
+    bases: BTreeMap<PathBuf, Rc<[Part]>>,
 }
 
 /// Where the paths and variables of files come from.
@@ -108,7 +115,11 @@ impl Part {
     }
 }
 
-impl Loader<'_> {
+impl<'a> Loader<'a> {
+    pub(super) fn new(files: &'a dyn Files) -> Loader<'a> {
+        Loader { files, unset: BTreeSet::new(), warnings: Vec::new(), budget: Budget::default(), bases: BTreeMap::new() }
+    }
+
     /// Loads files, the later ones over the earlier ones, with everything that they include.
     ///
     /// # Errors
@@ -125,7 +136,11 @@ impl Loader<'_> {
     ) -> Result<Fields, Flaw> {
         let mut all = Fields::new();
         for path in paths {
-            if including.contains(path) || including.len() > DEPTH_MAX {
+            if including.len() > DEPTH_MAX {
+                let error = format!("files include each other more than {DEPTH_MAX} levels deep");
+                return Err(in_file(path, Flaw::new("/include", error)));
+            }
+            if including.contains(path) {
                 return Err(in_file(path, Flaw::new("/include", "the file includes itself")));
             }
             for mut part in self.parts(path, context)? {
@@ -225,12 +240,14 @@ impl Loader<'_> {
     /// Reads the documents of a file, and replaces variables and short forms.
     fn parts(&mut self, path: &Path, context: &Context) -> Result<Vec<Part>, Flaw> {
         let text = read_text(self.files, path).map_err(|error| Flaw::new("/", error))?;
-        let documents = yaml::parse(&text);
+        let spent = self.budget.spend(READING_BYTES + text.len());
+        let documents = spent.and_then(|()| yaml::parse(&text));
         let documents = documents.map_err(|error| in_file(path, Flaw::new("/", error)))?;
         let part = |document: yaml::Document| {
             let mut value = document.value;
-            let known = |name: &str| context.variables.get(name).cloned();
+            let known = |name: &str| self.budget.value(|| context.variables.get(name).cloned());
             let replaced = interpolate(&mut value, "", &known, &mut self.unset);
+            self.budget.spend(0).map_err(|error| Flaw::new("/", error))?;
             replaced.map_err(|(at, error)| Flaw::new(at, error))?;
             let Value::Object(mut fields) = value else {
                 return Err(Flaw::new("/", "expected `services:` with their names"));
@@ -238,6 +255,7 @@ impl Loader<'_> {
             let base = Base {
                 directory: &context.directory,
                 home: context.variables.get("HOME").map(String::as_str),
+                budget: &self.budget,
             };
             base.convert(&mut fields)?;
             Ok(Part {
@@ -253,6 +271,7 @@ impl Loader<'_> {
 
     /// Returns a document in which all services contain what they extend.
     fn extend_all(&mut self, part: &Part) -> Result<Fields, Flaw> {
+        self.bases.clear(); // they depend on the variables of the document
         let mut fields = part.fields.clone();
         if let Some(Value::Object(services)) = fields.get_mut("services") {
             for (name, service) in services {
@@ -260,6 +279,18 @@ impl Loader<'_> {
             }
         }
         Ok(fields)
+    }
+
+    /// Returns the documents of a file that a service extends.
+    fn base_file(&mut self, path: &Path, variables: &Variables) -> Result<Rc<[Part]>, Flaw> {
+        if let Some(parts) = self.bases.get(path) {
+            return Ok(parts.clone());
+        }
+        let directory = path.parent().map(Path::to_owned).unwrap_or_default();
+        let context = Context { directory, variables: variables.clone() };
+        let parts: Rc<[Part]> = self.parts(path, &context)?.into();
+        self.bases.insert(path.to_owned(), parts.clone());
+        Ok(parts)
     }
 
     /// Returns a service with everything that it extends. `chain`: services that extend it.
@@ -281,7 +312,10 @@ impl Loader<'_> {
             return Ok(service);
         };
         let id = (part.path.clone(), name.to_owned());
-        if chain.contains(&id) || chain.len() > DEPTH_MAX {
+        if chain.len() > DEPTH_MAX {
+            return Err(Flaw::new(at, format!("services extend each other more than {DEPTH_MAX} levels deep")));
+        }
+        if chain.contains(&id) {
             return Err(Flaw::new(at, "the service extends itself"));
         }
         if chain.is_empty() {
@@ -295,19 +329,15 @@ impl Loader<'_> {
             None => self.extended(part, base, chain)?,
             Some(file) => {
                 let path = part.context.directory.join(file);
-                let context = Context {
-                    directory: path.parent().map(Path::to_owned).unwrap_or_default(),
-                    variables: part.context.variables.clone(),
-                };
-                let mut parts = self.parts(&path, &context)?.into_iter();
-                let has = |part: &Part| {
+                let parts = self.base_file(&path, &part.context.variables)?;
+                let has = |part: &&Part| {
                     let services = part.fields.get("services");
                     services.is_some_and(|services| services.get(base).is_some())
                 };
                 let missing =
                     || Flaw::new(&at, format!("{} has no service {base}", path.display()));
-                let other = parts.rfind(has).ok_or_else(missing)?;
-                self.extended(&other, base, chain)?
+                let other = parts.iter().rfind(has).ok_or_else(missing)?;
+                self.extended(other, base, chain)?
             }
         };
         let mut earlier = fields_of(earlier);

@@ -7,6 +7,7 @@
 //! I/O: files are read through [`Files`].
 
 mod binds;
+mod budget;
 mod builds;
 mod canonical;
 mod converting;

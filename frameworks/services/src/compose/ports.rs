@@ -4,11 +4,15 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 
+use super::budget::Budget;
 use super::values::{Fields, text, text_of};
 use crate::app::Flaw;
 
 const EXPECTED: &str =
     "expected a port such as \"8000:80\", \"127.0.0.1:8000:80\", \"80\" or \"53:53/udp\"";
+
+/// Approximate memory of a port in the long form.
+const PORT_BYTES: usize = 400;
 
 /// Published ports that stand for any free one.
 const ANY: [&str; 2] = ["", "0"];
@@ -41,7 +45,7 @@ pub(super) fn usual(image: &str) -> Option<u16> {
 ///
 /// # Errors
 /// Returns the first invalid port.
-pub(super) fn long_forms(value: &Value, at: &str) -> Result<Value, Flaw> {
+pub(super) fn long_forms(value: &Value, at: &str, budget: &Budget) -> Result<Value, Flaw> {
     let Value::Array(items) = value else {
         return Err(Flaw::new(at, "expected a list of ports"));
     };
@@ -53,6 +57,7 @@ pub(super) fn long_forms(value: &Value, at: &str) -> Result<Value, Flaw> {
             item => {
                 let text = text(item, &at)?;
                 let short = short_form(&text).ok_or_else(|| Flaw::new(&at, EXPECTED))?;
+                budget.spend(short.len() * PORT_BYTES).map_err(|error| Flaw::new(&at, error))?;
                 ports.extend(short);
             }
         }
@@ -139,7 +144,7 @@ mod tests {
     use super::*;
 
     fn read(port: Value) -> Result<String, String> {
-        let ports = long_forms(&json!([port]), "/ports").map_err(|flaw| flaw.error)?;
+        let ports = long_forms(&json!([port]), "/ports", &Budget::default()).map_err(|flaw| flaw.error)?;
         let shown = |port: &Value| {
             let text = |name: &str| port.get(name).and_then(text_of).unwrap_or_default();
             let (ip, published) = (text("host_ip"), text("published"));

@@ -71,7 +71,7 @@ impl Project {
     /// # Errors
     /// Fails if a file is missing or invalid.
     pub fn load(request: &Request, files: &dyn Files) -> Result<Project, Flaw> {
-        let mut loader = Loader { files, unset: BTreeSet::new(), warnings: Vec::new() };
+        let mut loader = Loader::new(files);
         let mut variables = request.variables.clone();
         let here = |path: &PathBuf| request.here.join(path);
         let named: Vec<PathBuf> = request.files.iter().map(here).collect();

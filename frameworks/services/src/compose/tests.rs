@@ -676,6 +676,27 @@ fn files_are_found_merged_and_included() {
 }
 
 #[test]
+fn small_files_that_expand_are_refused_with_the_limit() {
+    let doubling = String::from_iter((0..40).map(|n| format!("A{}=$A{n}$A{n}\n", n + 1)));
+    let ports = ["'1-30000'"; 200].join(", ");
+    let included = ["base.yaml"; 100].join(", ");
+    let nested = (0..40).map(|n| format!("s{n}: {{extends: s{}}}, ", n + 1));
+    for (compose, other, limit) in [
+        ("services: {}".to_owned(), (".env", format!("A0=ab\n{doubling}")), "64 MiB"),
+        (format!("services: {{a: {{ports: [{ports}]}}}}"), (".env", String::new()), "64 MiB"),
+        (format!("x-a: {}", "$A".repeat(100)), (".env", format!("A={}", "a".repeat(1 << 20))), "64 MiB"),
+        (format!("include: [{included}]"), ("base.yaml", "x-a: $LARGE".to_owned()), "64 MiB"),
+        (format!("services: {{{} s40: {{}}}}", String::from_iter(nested)), (".env", String::new()), "32 levels"),
+    ] {
+        let files = [("compose.yaml", compose), other];
+        let files = Memory(files.map(|(name, text)| (Path::new("/a").join(name), text)).into());
+        let loaded = Project::load(&request("/a", &[("LARGE", &"a".repeat(1 << 20))]), &files);
+        let error = loaded.unwrap_err().error;
+        assert!(error.contains(limit), "{error}");
+    }
+}
+
+#[test]
 fn profiles_select_services() {
     // The example of the specification.
     let text = "services: {foo: {image: foo}, bar: {image: bar, profiles: [test]}, \
