@@ -104,7 +104,9 @@ impl Waiters {
         match self {
             Waiters::None => 0,
             Waiters::Linked(_) => 1,
-            Waiters::Many(many) => many.watchers.len().saturating_sub(many.unlinked.len()) + many.peers.len(),
+            Waiters::Many(many) => {
+                many.watchers.len().saturating_sub(many.unlinked.len()) + many.peers.len()
+            }
         }
     }
 

@@ -36,7 +36,9 @@ impl<R: Read> Tar<R> {
     ///
     /// # Errors
     /// Entries were read before.
-    pub fn entries(&mut self) -> io::Result<impl Iterator<Item = io::Result<Entry<'_, Limited<R>>>>> {
+    pub fn entries(
+        &mut self,
+    ) -> io::Result<impl Iterator<Item = io::Result<Entry<'_, Limited<R>>>>> {
         Ok(moving(self.archive.entries()?, &self.end))
     }
 
@@ -44,7 +46,9 @@ impl<R: Read> Tar<R> {
     ///
     /// # Errors
     /// Entries were read before.
-    pub fn entries_with_seek(&mut self) -> io::Result<impl Iterator<Item = io::Result<Entry<'_, Limited<R>>>>>
+    pub fn entries_with_seek(
+        &mut self,
+    ) -> io::Result<impl Iterator<Item = io::Result<Entry<'_, Limited<R>>>>>
     where
         R: Seek,
     {
@@ -72,8 +76,11 @@ fn moving<'a, R: Read>(
         let entry = entry?;
         let header = entry.header();
         // The size of a sparse entry includes its holes.
-        let stored = if header.entry_type().is_gnu_sparse() { header.entry_size()? } else { entry.size() };
-        end.set(entry.raw_file_position().saturating_add(stored).saturating_add(HEADERS_MIB_MAX << 20));
+        let stored =
+            if header.entry_type().is_gnu_sparse() { header.entry_size()? } else { entry.size() };
+        end.set(
+            entry.raw_file_position().saturating_add(stored).saturating_add(HEADERS_MIB_MAX << 20),
+        );
         Ok(entry)
     })
 }
@@ -81,7 +88,8 @@ fn moving<'a, R: Read>(
 impl<R: Read> Read for Limited<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.position > self.end.get() {
-            let why = format!("the name or the headers of an entry have more than {HEADERS_MIB_MAX} MiB");
+            let why =
+                format!("the name or the headers of an entry have more than {HEADERS_MIB_MAX} MiB");
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let length = self.inner.read(buffer)?;
@@ -115,9 +123,13 @@ mod tests {
     #[test]
     fn large_header_is_refused_after_a_larger_file() {
         for kind in [EntryType::GNULongName, EntryType::GNULongLink, EntryType::XHeader] {
-            let mut archive = Tar::new(entry(EntryType::Regular, 40 << 20).chain(entry(kind, 1 << 32)));
+            let mut archive =
+                Tar::new(entry(EntryType::Regular, 40 << 20).chain(entry(kind, 1 << 32)));
             let mut entries = archive.entries().unwrap();
-            assert_eq!(io::copy(&mut entries.next().unwrap().unwrap(), &mut io::sink()).unwrap(), 40 << 20);
+            assert_eq!(
+                io::copy(&mut entries.next().unwrap().unwrap(), &mut io::sink()).unwrap(),
+                40 << 20
+            );
             let error = entries.next().unwrap().err().unwrap();
             assert!(error.to_string().contains("more than 16 MiB"), "{error}");
         }

@@ -85,7 +85,9 @@ fn receive_entries(
 }
 
 /// Returns the copied file or directory itself, with which the archive begins.
-fn first<'a, R: Read + 'a>(entries: &mut impl Iterator<Item = io::Result<Entry<'a, R>>>) -> Result<Entry<'a, R>, ArchiveError> {
+fn first<'a, R: Read + 'a>(
+    entries: &mut impl Iterator<Item = io::Result<Entry<'a, R>>>,
+) -> Result<Entry<'a, R>, ArchiveError> {
     let missing = || Err(io::ErrorKind::UnexpectedEof.into());
     let first = entries.next().unwrap_or_else(missing);
     let first = first.map_err(ArchiveError::Read)?;
@@ -116,10 +118,7 @@ pub fn receive_to_stream(from: impl Read, to: &mut impl Write) -> Result<(), Arc
 }
 
 /// Copies the content of a file. Returns false if it is a directory.
-fn copy_content(
-    archive: &mut Tar<impl Read>,
-    to: &mut impl Write,
-) -> Result<bool, ArchiveError> {
+fn copy_content(archive: &mut Tar<impl Read>, to: &mut impl Write) -> Result<bool, ArchiveError> {
     let mut first = first(&mut archive.entries().map_err(ArchiveError::Read)?)?;
     if first.header().entry_type().is_dir() {
         return Ok(false);

@@ -107,10 +107,17 @@ impl Handler<Show> for ApiServer<Timetable> {
 }
 
 impl Answers<Outputs> for Timetable {
-    fn answer(&mut self, Outputs { name }: Outputs, calls: &mut Calls) -> Result<Vec<Output>, String> {
-        let (job, mut outputs) = self.job(&name).zip(self.outputs(&name)).ok_or_else(|| no_such(&name))?;
+    fn answer(
+        &mut self,
+        Outputs { name }: Outputs,
+        calls: &mut Calls,
+    ) -> Result<Vec<Output>, String> {
+        let (job, mut outputs) =
+            self.job(&name).zip(self.outputs(&name)).ok_or_else(|| no_such(&name))?;
         if !calls.client_sees_commands(None, job.spec.task.run_as.as_deref()) {
-            outputs.retain(|output| api::authority::without_cron_arguments(output.task_id.as_str()).is_none());
+            outputs.retain(|output| {
+                api::authority::without_cron_arguments(output.task_id.as_str()).is_none()
+            });
         }
         Ok(outputs)
     }

@@ -171,9 +171,10 @@ pub fn merge_requests(list: Vec<TaskRequest>) -> Vec<TaskRequest> {
         let is_alone = !request.spread && !request.gang;
         let is_alone = is_alone && !constraints.any(Constraint::is_of_siblings);
         let namesakes = by_name.entry(request.name.clone()).or_default();
-        let place = match is_alone {
-            true => merged.iter().position(|other| other.is_like(&request)),
-            false => namesakes.iter().copied().find(|place| merged[*place].is_like(&request)),
+        let place = if is_alone {
+            merged.iter().position(|other| other.is_like(&request))
+        } else {
+            namesakes.iter().copied().find(|place| merged[*place].is_like(&request))
         };
         match place.map(|place| &mut merged[place]) {
             Some(same) => {
@@ -314,7 +315,8 @@ mod tests {
     #[test]
     fn each_request_of_a_long_list_gets_its_turn() {
         for length in [101, 150, 151, 1_001] {
-            let spread = |number| TaskRequest { spread: true, ..request(&format!("app {number}"), 1.0, 1) };
+            let spread =
+                |number| TaskRequest { spread: true, ..request(&format!("app {number}"), 1.0, 1) };
             let all = Vec::from_iter((0..length).map(spread));
             let (mut requests, mut now_ms) = (Requests::default(), 0);
             let mut seen = std::collections::BTreeSet::new();

@@ -61,7 +61,8 @@ impl MasterProcess {
     ) {
         let event: Event = event.into();
         let updated = event.task_updated.as_ref().map(|it| it.status.task_id.value.as_str());
-        let has_commands = event.task_added.is_some() || updated.and_then(without_cron_arguments).is_some();
+        let has_commands =
+            event.task_added.is_some() || updated.and_then(without_cron_arguments).is_some();
         let mut records = [None, None];
         let mut watchers = std::mem::take(&mut self.watchers.all);
         watchers.retain(|Watcher { sink, viewer }| {

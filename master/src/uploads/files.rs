@@ -149,7 +149,12 @@ impl Files {
     }
 
     /// Returns the piece at an offset, with at most `length` bytes. It is empty at the end of the file.
-    pub(super) async fn read(&self, digest: UploadDigest, offset: u64, length: Option<usize>) -> io::Result<Vec<u8>> {
+    pub(super) async fn read(
+        &self,
+        digest: UploadDigest,
+        offset: u64,
+        length: Option<usize>,
+    ) -> io::Result<Vec<u8>> {
         let length = length.unwrap_or(PIECE_BYTES).min(PIECE_BYTES);
         let storage = self.storage.clone();
         let read = self.reader.run(move || {

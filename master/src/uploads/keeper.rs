@@ -85,7 +85,8 @@ impl Handler<ReadPiece> for Keeper {
         } else {
             self.reads += 1;
             let files = self.files.clone();
-            let read = async move { files.read(message.digest, message.offset, message.length).await };
+            let read =
+                async move { files.read(message.digest, message.offset, message.length).await };
             ctx.defer(read, move |this, read, _| {
                 this.reads -= 1;
                 let piece = read.map_err(|error| NoPiece::Read(error.to_string()));

@@ -48,7 +48,8 @@ impl Cgroup {
 pub(super) fn enable(directory: &Path, controllers: &[&str]) -> Result<(), String> {
     let control = directory.join("cgroup.subtree_control");
     let enabled = fs::read_to_string(&control).unwrap_or_default();
-    let missing = controllers.iter().filter(|name| !enabled.split_whitespace().any(|it| it == **name));
+    let missing =
+        controllers.iter().filter(|name| !enabled.split_whitespace().any(|it| it == **name));
     let request = Vec::from_iter(missing.map(|name| format!("+{name}"))).join(" ");
     if request.is_empty() {
         return Ok(());

@@ -60,7 +60,9 @@ impl Asked {
         let text = text.map_err(|error| Refusal::bad(format!("the body is not text: {error}")))?;
         if memory_of(&text) > MAX_MEMORY_BYTES {
             let limit = MAX_MEMORY_BYTES >> 20;
-            let why = format!("the body needs more than {limit} MiB of memory: send its items in several requests");
+            let why = format!(
+                "the body needs more than {limit} MiB of memory: send its items in several requests"
+            );
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, why));
         }
         let json = serde_json::from_str(&text);

@@ -148,14 +148,18 @@ impl<F: Served> ApiServer<F> {
 
 /// Refuses a large body of a client that may run nothing, before the body is parsed. A small one is parsed first, so that
 /// the refusal and the audit log can name what it asks for.
-async fn check_sender<F: Served>(handle: &FrameworkHandle<F>, bytes: usize) -> Result<(), super::Refusal> {
+async fn check_sender<F: Served>(
+    handle: &FrameworkHandle<F>,
+    bytes: usize,
+) -> Result<(), super::Refusal> {
     const SMALL_MAX: usize = 64 << 10;
     if !F::CHECKS_USERS || bytes <= SMALL_MAX {
         return Ok(());
     }
     let check = |_: &mut F, calls: &mut Calls| {
         let rights = calls.client_rights();
-        let may_run = rights.operator || rights.grants.iter().any(|it| it.level >= api::access::Level::Run);
+        let may_run =
+            rights.operator || rights.grants.iter().any(|it| it.level >= api::access::Level::Run);
         if may_run { calls.check_access() } else { calls.claim(&mut None) }
     };
     Ok(handle.ask(check).await??)

@@ -367,7 +367,11 @@ mod tests {
     use super::*;
 
     fn converted(service: Value) -> Result<Value, String> {
-        let base = Base { directory: Path::new("/project"), home: Some("/home/me"), budget: &Budget::default() };
+        let base = Base {
+            directory: Path::new("/project"),
+            home: Some("/home/me"),
+            budget: &Budget::default(),
+        };
         let mut file = json!({"services": {"web": service}});
         let fields = file.as_object_mut().unwrap();
         base.convert(fields).map_err(|flaw| flaw.path)?;

@@ -99,7 +99,8 @@ fn entry<'a>(
     let value = match is_literal {
         true => value,
         false => {
-            let known = |name: &str| budget.value(|| outer(name).or_else(|| values.get(name).cloned()));
+            let known =
+                |name: &str| budget.value(|| outer(name).or_else(|| values.get(name).cloned()));
             let substituted = substitute(&value, &known, unset);
             budget.spend(0).and(substituted)?
         }

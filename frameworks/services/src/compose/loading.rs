@@ -117,7 +117,13 @@ impl Part {
 
 impl<'a> Loader<'a> {
     pub(super) fn new(files: &'a dyn Files) -> Loader<'a> {
-        Loader { files, unset: BTreeSet::new(), warnings: Vec::new(), budget: Budget::default(), bases: BTreeMap::new() }
+        Loader {
+            files,
+            unset: BTreeSet::new(),
+            warnings: Vec::new(),
+            budget: Budget::default(),
+            bases: BTreeMap::new(),
+        }
     }
 
     /// Loads files, the later ones over the earlier ones, with everything that they include.
@@ -313,7 +319,10 @@ impl<'a> Loader<'a> {
         };
         let id = (part.path.clone(), name.to_owned());
         if chain.len() > DEPTH_MAX {
-            return Err(Flaw::new(at, format!("services extend each other more than {DEPTH_MAX} levels deep")));
+            return Err(Flaw::new(
+                at,
+                format!("services extend each other more than {DEPTH_MAX} levels deep"),
+            ));
         }
         if chain.contains(&id) {
             return Err(Flaw::new(at, "the service extends itself"));

@@ -144,7 +144,8 @@ mod tests {
     use super::*;
 
     fn read(port: Value) -> Result<String, String> {
-        let ports = long_forms(&json!([port]), "/ports", &Budget::default()).map_err(|flaw| flaw.error)?;
+        let ports =
+            long_forms(&json!([port]), "/ports", &Budget::default()).map_err(|flaw| flaw.error)?;
         let shown = |port: &Value| {
             let text = |name: &str| port.get(name).and_then(text_of).unwrap_or_default();
             let (ip, published) = (text("host_ip"), text("published"));

@@ -684,9 +684,17 @@ fn small_files_that_expand_are_refused_with_the_limit() {
     for (compose, other, limit) in [
         ("services: {}".to_owned(), (".env", format!("A0=ab\n{doubling}")), "64 MiB"),
         (format!("services: {{a: {{ports: [{ports}]}}}}"), (".env", String::new()), "64 MiB"),
-        (format!("x-a: {}", "$A".repeat(100)), (".env", format!("A={}", "a".repeat(1 << 20))), "64 MiB"),
+        (
+            format!("x-a: {}", "$A".repeat(100)),
+            (".env", format!("A={}", "a".repeat(1 << 20))),
+            "64 MiB",
+        ),
         (format!("include: [{included}]"), ("base.yaml", "x-a: $LARGE".to_owned()), "64 MiB"),
-        (format!("services: {{{} s40: {{}}}}", String::from_iter(nested)), (".env", String::new()), "32 levels"),
+        (
+            format!("services: {{{} s40: {{}}}}", String::from_iter(nested)),
+            (".env", String::new()),
+            "32 levels",
+        ),
     ] {
         let files = [("compose.yaml", compose), other];
         let files = Memory(files.map(|(name, text)| (Path::new("/a").join(name), text)).into());

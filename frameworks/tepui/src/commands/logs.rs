@@ -20,7 +20,7 @@ use self::timed::{NoTimes, Opened};
 use crate::client::{Client, MasterFlag};
 use crate::commands::kill::{began, find_all, has_name, is_called, remove_namesakes};
 use crate::output::Stream;
-use crate::run::printer::{emit};
+use crate::run::printer::emit;
 use crate::{ids, output};
 
 /// Interval between two reads of a followed file.

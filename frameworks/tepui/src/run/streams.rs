@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::output;
 use crate::output::Stream;
-use crate::run::printer::{Printer};
+use crate::run::printer::Printer;
 
 /// First pause between two reads.
 const LOOK_MIN: Duration = Duration::from_millis(5);

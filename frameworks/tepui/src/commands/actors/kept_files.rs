@@ -66,7 +66,9 @@ impl KeptFiles<'_> {
         }
         match hasher.digest() == digest {
             true => Ok(true),
-            false => Err(io::Error::other(format!("{address} is damaged on a master: try again later"))),
+            false => {
+                Err(io::Error::other(format!("{address} is damaged on a master: try again later")))
+            }
         }
     }
 
@@ -81,7 +83,11 @@ impl KeptFiles<'_> {
 }
 
 /// Reads a piece of an upload in the role of programs. Waits for a busy master.
-async fn read(cluster: &Cluster, digest: UploadDigest, offset: u64) -> io::Result<Result<Piece, UploadRefusal>> {
+async fn read(
+    cluster: &Cluster,
+    digest: UploadDigest,
+    offset: u64,
+) -> io::Result<Result<Piece, UploadRefusal>> {
     let (mut attempts, pause) = ATTEMPTS;
     loop {
         let request = ReadUpload { role: cluster.role.clone(), digest, offset };
