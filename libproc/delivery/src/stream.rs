@@ -12,7 +12,6 @@ use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use libproc::__private::{handle_of_number, is_copying, is_measuring, number_of_handle};
 use libproc::{Node, Pid};
 use serde::de::Deserializer;
 use serde::ser::Serializer;
@@ -173,41 +172,24 @@ impl<T> fmt::Debug for ItemStream<T> {
     }
 }
 
-/// A stream in a call within one node.
-#[derive(Serialize, Deserialize)]
-enum Copied {
-    /// The number of its handle. A ticket would keep the stream open after its receiver has dropped it.
-    Here(usize),
-    Away(Ticket),
-}
-
 impl<T: Serialize + Send + 'static> Serialize for ItemStream<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match &self.0 {
-            Source::Here(_) if is_measuring() => serializer.serialize_unit(),
-            Source::Here(origin) => match number_of_handle(self, (Arc::as_ptr(origin).addr(), 0)) {
-                Some(number) => Copied::Here(number).serialize(serializer),
-                None => origin.ticket().serialize(serializer),
-            },
-            Source::Away(ticket, _) if is_copying() => {
-                Copied::Away(ticket.clone()).serialize(serializer)
+        let ticket = match &self.0 {
+            // A ticket would keep the stream open after its receiver has dropped it.
+            Source::Here(_) if libproc::__private::is_measuring() => {
+                return serializer.serialize_unit();
             }
-            Source::Away(ticket, _) => ticket.serialize(serializer),
-        }
+            Source::Here(origin) => origin.ticket(),
+            Source::Away(ticket, _) => ticket.clone(),
+        };
+        ticket.serialize(serializer)
     }
 }
 
-impl<'de, T: 'static> Deserialize<'de> for ItemStream<T> {
+impl<'de, T> Deserialize<'de> for ItemStream<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let copied = match is_copying() {
-            true => Copied::deserialize(deserializer)?,
-            false => Copied::Away(Ticket::deserialize(deserializer)?),
-        };
-        match copied {
-            Copied::Here(number) => handle_of_number(number)
-                .ok_or_else(|| serde::de::Error::custom("the stream has items of another type")),
-            Copied::Away(ticket) => Ok(ItemStream(Source::Away(ticket, PhantomData))),
-        }
+        let ticket = Ticket::deserialize(deserializer)?;
+        Ok(ItemStream(Source::Away(ticket, PhantomData)))
     }
 }
 

@@ -35,6 +35,14 @@ impl Lab {
         cx.me().hourly().after(HOUR);
     }
 
+    pub fn release(&self, cx: &Cx<Self>, address: String) {
+        cx.release_file(&address);
+    }
+
+    pub fn close(&self, cx: &Cx<Self>) {
+        cx.delete();
+    }
+
     pub fn take_news(&mut self) -> Vec<String> {
         std::mem::take(&mut self.news)
     }
@@ -229,6 +237,23 @@ fn kept_file_of_a_fake_is_read_whole() {
         let file = app.read_file(news.rsplit(' ').next().unwrap()).await.unwrap();
         assert_eq!(file.bytes().await.unwrap().len(), (1 << 20) + 1);
     });
+}
+
+#[test]
+fn kept_file_is_held_until_it_is_released_or_its_entity_is_deleted() {
+    for is_deleted in [false, true] {
+        test(false, async move |app| {
+            let news = run(app, "x", takes(0).keep("out")).await;
+            let (lab, address) = (app.get::<Lab>("1"), news.rsplit(' ').next().unwrap().to_owned());
+            let held = async || Vec::from_iter(app.store().kept_files().await.unwrap());
+            assert_eq!(held().await, std::slice::from_ref(&address));
+            match is_deleted {
+                true => lab.close().await.unwrap(),
+                false => lab.release(address).await.unwrap(),
+            }
+            assert!(held().await.is_empty());
+        });
+    }
 }
 
 #[test]

@@ -205,7 +205,7 @@ impl Store {
             // A host may change a note about failed starts at any time, which must not fail the commit.
             let (notes, changes): (Vec<_>, Vec<_>) =
                 changes.into_iter().partition(|change| change.name().starts_with(STUCK));
-            if store.remove(&names, &record, entry.version, &changes, Some(Erase::All)).await? {
+            if store.delete(&names, &record, entry.version, &changes, Some(Erase::All)).await? {
                 store.history.forget(kind, key);
                 followers::report(self.node(), kind, &escape(key));
                 // Hosts remove outdated notes too.

@@ -230,7 +230,7 @@ fn store(
                     write.creates = None;
                 }
                 let erase = (record.batches_until_ms > 0).then_some(*erase);
-                Box::pin(entity_store.remove(names, record, write.was, &write.changes, erase)).await
+                Box::pin(entity_store.delete(names, record, write.was, &write.changes, erase)).await
             }
             None => {
                 let versions = (write.creates.is_none().then_some(write.was), Some(write.becomes));

@@ -426,6 +426,24 @@ impl EntityStore {
         }
     }
 
+    /// Like [`remove`](Self::remove), for an entity that is deleted. Also releases its kept files.
+    pub(crate) async fn delete(
+        &self,
+        names: &Names,
+        record: &Record,
+        was: Version,
+        others: &[Change],
+        erase: Option<Erase>,
+    ) -> Result<bool, StorageError> {
+        let (mut others, notes) = (others.to_vec(), kept::prefix_of(names));
+        if others.iter().any(|change| change.name().starts_with(&notes))
+            || !self.storage.names_after(&notes, "", 1).await?.is_empty()
+        {
+            others.push(Note::Deleted.addition(names, record.epoch, u64::MAX));
+        }
+        self.remove(names, record, was, &others, erase).await
+    }
+
     /// Removes the record of an entity, together with `others`. Returns `false` if the record is not at
     /// version `was`. `erase`: `None` leaves its batches of replies unchanged.
     pub(crate) async fn remove(
@@ -436,17 +454,8 @@ impl EntityStore {
         others: &[Change],
         mut erase: Option<Erase>,
     ) -> Result<bool, StorageError> {
-        let mut others = others.to_vec();
-        if erase == Some(Erase::All) {
-            let notes = kept::prefix_of(names);
-            if others.iter().any(|change| change.name().starts_with(&notes))
-                || !self.storage.names_after(&notes, "", 1).await?.is_empty()
-            {
-                others.push(Note::Deleted.addition(names, record.epoch, u64::MAX));
-            }
-        }
         loop {
-            let (mut changes, mut later) = (others.clone(), Vec::new());
+            let (mut changes, mut later) = (others.to_vec(), Vec::new());
             if let Some(replies) = erase {
                 later = Box::pin(self.erase_batches(replies, names, &mut changes)).await?;
                 // Batches in the commit may expire before it, so another attempt reads them again.
