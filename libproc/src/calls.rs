@@ -36,7 +36,8 @@ use crate::trace::{self, TraceContext};
 use crate::waits::{WaitId, WaitsFor};
 use crate::{blob, task, transport};
 
-pub use copying::{copy_as_sent, handle_of_number, is_copying, number_of_handle};
+pub use copying::copy_as_sent;
+pub(crate) use copying::{handle_of_number, number_of_handle};
 pub(crate) use incoming::IncomingCall;
 pub(crate) use payload::ENCODED_MAX;
 pub use payload::{Payload, VALUE_MAX, append_parts, is_measuring, measuring};

@@ -1,6 +1,6 @@
 //! Gives a call within one node the value that it would get over the network: encoded, and decoded again.
 //!
-//! *Handles*, such as blobs and streams, are not copied for that. They are encoded as numbers, and these are decoded to
+//! *Handles*, which are blobs, are not copied for that. They are encoded as numbers, and these are decoded to
 //! the originals.
 
 use std::any::Any;
@@ -45,7 +45,10 @@ pub fn copy_as_sent<T, E>(
 
 /// Returns the number to encode in place of a handle, which `identity` tells from others. `None`: no value is being
 /// copied, so the handle has its usual encoding.
-pub fn number_of_handle<T: Any + Clone>(handle: &T, identity: (usize, usize)) -> Option<usize> {
+pub(crate) fn number_of_handle<T: Any + Clone>(
+    handle: &T,
+    identity: (usize, usize),
+) -> Option<usize> {
     HANDLES.with_borrow_mut(|handles| {
         let Handles { all, numbers, .. } = handles.as_mut()?;
         let add = || {
@@ -57,19 +60,13 @@ pub fn number_of_handle<T: Any + Clone>(handle: &T, identity: (usize, usize)) ->
 }
 
 /// Returns the handle with this number. `None`: no value with such a handle is being copied.
-pub fn handle_of_number<T: Any + Clone>(number: usize) -> Option<T> {
+pub(crate) fn handle_of_number<T: Any + Clone>(number: usize) -> Option<T> {
     HANDLES.with_borrow_mut(|handles| {
         let Handles { all, found, .. } = handles.as_mut()?;
         let handle = all.get(number)?.downcast_ref::<T>()?.clone();
         found.insert(number);
         Some(handle)
     })
-}
-
-/// Returns true if this thread is copying a value.
-#[must_use]
-pub fn is_copying() -> bool {
-    HANDLES.with_borrow(Option::is_some)
 }
 
 #[cfg(test)]
