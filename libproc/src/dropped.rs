@@ -46,6 +46,19 @@ impl Dropped {
 }
 
 impl Node {
+    /// Prints that told messages may have been lost with a connection. The run does not fail, because peers may end.
+    #[cold]
+    pub(crate) fn report_lost(&self, peer: std::net::SocketAddr) {
+        let is_expected = self.limits().sheds_load || self.reports_dead();
+        if !is_expected && self.dropped().interval.is_due(self.uptime().as_secs()) {
+            let problem = "the connection has ended before the node had read all told messages";
+            let _ = writeln!(
+                io::stderr(),
+                "libproc: {peer}: {problem}: `ask` to learn whether they have arrived"
+            );
+        }
+    }
+
     /// Reports that `count` told messages for `to` were dropped. Prints at most one line per minute.
     #[cold]
     pub(crate) fn report_dropped(&self, to: &dyn fmt::Display, count: u64) {

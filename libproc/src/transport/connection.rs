@@ -135,6 +135,10 @@ async fn write_all(peer: &Peer, epoch: u64, mut write: WriteHalf) {
         }
         spent = bytes;
     }
+    if peer.is_closing() {
+        let _ = write.shutdown().await; // the reader notices a broken connection
+        std::future::pending().await
+    }
 }
 
 /// Sends heartbeats: a pong when nothing else was sent for a while, and a ping when the peer is

@@ -230,6 +230,11 @@ impl Outbox {
         self.spare = Vec::new();
     }
 
+    /// Returns the bytes of ordered frames that were sent, but not acknowledged.
+    pub(crate) fn unacknowledged(&self) -> u64 {
+        self.sent - self.consumed
+    }
+
     /// Handles an acknowledgement of ordered frames. Returns false if it is impossible.
     pub(crate) fn consumed(&mut self, consumed: u64) -> bool {
         let possible = (self.consumed..=self.sent).contains(&consumed);

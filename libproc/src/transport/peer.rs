@@ -102,6 +102,8 @@ pub(super) struct State {
     incarnation: u64,
     /// True while bytes from the outbox are being written.
     writing: bool,
+    /// True if the writer ends this direction of the connection when the outbox is empty.
+    is_closing: bool,
     /// True if something was written since the last heartbeat check.
     has_written: bool,
     /// True while the writer waits for frames.
@@ -147,6 +149,7 @@ impl State {
             since: None,
             incarnation: 0,
             writing: false,
+            is_closing: false,
             has_written: false,
             asleep: false,
             direct: None,
@@ -354,6 +357,9 @@ impl Peer {
             _ => DeadReason::Unreachable,
         };
         lost_messages::unsent(&self.node, dead, self.address, &old.outbox);
+        if dead == DeadReason::Disconnected && old.outbox.messages() > old.asks.len() as u64 {
+            self.node.report_lost(self.address);
+        }
         for (_, pending) in env::in_order(old.asks, |(number, _)| *number) {
             pending.reply.fail(error.clone(), &self.node);
         }

@@ -136,15 +136,17 @@ fn burst_of_tells_arrives_before_the_next_ask() {
 #[test]
 fn shutdown_sends_a_burst() {
     alone(async {
-        let (here, there) = (node().await, node().await);
-        let tally = there.spawn("tally", Tally::default());
-        burst(&here, &tally, 400, 256 << 10);
-        here.shutdown().await;
-        while there.at(&tally).add(Blob::default()).await != Ok(400) {
-            assert_eq!(dead(&there), BTreeMap::new());
-            tokio::task::yield_now().await;
+        for (count, bytes) in [(400, 256 << 10), (100_000, 10)] {
+            let (here, there) = (node().await, node().await);
+            let tally = there.spawn("tally", Tally::default());
+            burst(&here, &tally, count, bytes);
+            here.shutdown().await;
+            while there.at(&tally).add(Blob::default()).await != Ok(count) {
+                assert_eq!(dead(&there), BTreeMap::new());
+                tokio::task::yield_now().await;
+            }
+            there.shutdown().await;
         }
-        there.shutdown().await;
     });
 }
 

@@ -12,6 +12,8 @@ use crate::worker::{self, yield_to_others};
 
 /// Maximum chunks that a sending thread writes itself while it holds the lock.
 const CHUNKS_AT_ONCE: usize = 4;
+/// Bytes that fit into the buffer of any receiving socket.
+const SURELY_RECEIVED: u64 = 16 << 10;
 
 impl Peer {
     /// Called after a frame was added to the outbox. Wakes the writer, or connects.
@@ -87,7 +89,7 @@ impl Peer {
     }
 
     /// Waits for the next bytes to write and returns them. `spent` is the previous buffer, now
-    /// written. Returns `None` once `epoch` is no longer the current connection.
+    /// written. Returns `None` once `epoch` is no longer the current connection, or is closing.
     pub(crate) async fn outgoing(&self, epoch: u64, spent: Vec<u8>) -> Option<Vec<u8>> {
         let mut spent = spent;
         loop {
@@ -99,6 +101,9 @@ impl Peer {
                 }
                 let room = state.outbox.wrote(std::mem::take(&mut spent));
                 let next = state.outbox.next();
+                if next.is_none() && state.is_closing {
+                    return None;
+                }
                 state.writing = next.is_some();
                 state.asleep = next.is_none();
                 state.has_written |= state.writing;
@@ -153,6 +158,21 @@ impl Peer {
     pub(crate) fn unsent_messages(&self) -> u64 {
         let state = self.state.lock();
         if state.phase == Phase::Connected { state.outbox.messages() } else { 0 }
+    }
+
+    /// Ends this direction of a flushed connection, if the peer may still have much to read. Returns true if so. The peer
+    /// then closes the connection when it has read everything. A full close could make the kernel discard the rest.
+    pub(crate) fn begin_closing(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_closing =
+            state.phase == Phase::Connected && state.outbox.unacknowledged() > SURELY_RECEIVED;
+        self.wake.notify_one();
+        state.is_closing
+    }
+
+    /// Returns true from [`begin_closing`](Peer::begin_closing) until the connection has ended.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.state.lock().is_closing
     }
 
     pub(crate) fn is_flushed(&self) -> bool {
