@@ -23,6 +23,8 @@ const RUNS_MAX: usize = 1_000;
 /// Time for which the rest of an offer is refused if more runs are due soon: other frameworks get
 /// it first.
 const OTHERS_FIRST: Duration = Duration::from_millis(5);
+/// Reason why a late run is missed, although its job starts late runs.
+const REPLACED: &str = "a later run took its place";
 /// This bit marks the tokens of the timetable's own timers. Those of the queue are lower.
 const OWN: u64 = 1 << 63;
 
@@ -113,7 +115,7 @@ impl Timetable {
             return;
         };
         let id = job.runs.get(&stamp).copied();
-        let id = id.filter(|id| job.spec.missed == Missed::Skip && self.may_expire(*id));
+        let id = id.filter(|id| job.spec.missed != Missed::All && self.may_expire(*id));
         if let Some(late_ms) = id.and_then(|id| self.late_ms(id)) {
             let left_ms = late_ms.saturating_sub(calls.now_ms());
             let at_ms = calls.steady_ms().saturating_add(left_ms);
@@ -174,8 +176,7 @@ impl Timetable {
             |id: &JobId| self.may_expire(*id) && self.late_ms(*id).is_some_and(|at| at <= now_ms);
         let late: Vec<JobId> = job.runs.values().copied().filter(is_late).collect();
         for id in late {
-            let reason = Some("a later run took its place".to_owned());
-            self.miss(id, reason, calls);
+            self.miss(id, Some(REPLACED.to_owned()), calls);
         }
     }
 
@@ -187,11 +188,16 @@ impl Timetable {
         let Some(id) = job.runs.get(&stamp).copied() else {
             return;
         };
-        let skips = job.spec.missed == Missed::Skip && self.may_expire(id);
-        if skips && self.late_ms(id).is_some_and(|at| at <= calls.now_ms()) {
-            let why = self.why_late(id);
-            self.miss(id, why, calls);
+        if !self.may_expire(id) || self.late_ms(id).is_none_or(|at| at > calls.now_ms()) {
+            return;
         }
+        let has_later = job.runs.iter().any(|(other, id)| *other > stamp && self.may_expire(*id));
+        let why = match job.spec.missed {
+            Missed::Skip => self.why_late(id),
+            Missed::Last if has_later => Some(REPLACED.to_owned()),
+            Missed::Last | Missed::All => return,
+        };
+        self.miss(id, why, calls);
     }
 
     /// Returns the time from which on a waiting run is too late, in milliseconds since 1970.

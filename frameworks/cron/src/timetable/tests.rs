@@ -202,6 +202,21 @@ fn late_runs_are_handled_as_the_job_says() {
 }
 
 #[test]
+fn only_the_last_late_run_of_a_finished_schedule_starts() {
+    let mut stage = stage();
+    let mut hog = job("hog", every("P1D"), "sleep 600");
+    hog.task.need = Resources::new().cpus(4.0);
+    let when = When::Schedule { repeating: "R5//PT5S".to_owned(), zone: None };
+    let mut five = Spec { missed: Missed::Last, ..job("five", when, "true") };
+    five.task.need = hog.task.need.clone();
+    add(&mut stage, hog);
+    add(&mut stage, five);
+    stage.run(HOUR);
+    let progress = &stage.framework().job("five").unwrap().progress;
+    assert_eq!((progress.successes, progress.missed), (1, 4));
+}
+
+#[test]
 fn runs_overlap_only_if_the_job_is_concurrent() {
     let mut stage = stage();
     let slow = |name: &str| job(name, every("PT10S"), "sleep 25");
