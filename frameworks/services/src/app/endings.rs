@@ -9,6 +9,8 @@ use super::{App, Flaw};
 pub(crate) const ONCE: &str = "tepui.once";
 /// Value of [`ONCE`] for an app whose instances are still replaced if their machine is lost or drained.
 pub(crate) const UNLESS_LOST: &str = "unless-lost";
+/// Label with the number of times in a row that a failed instance is started again.
+pub(crate) const RESTARTS: &str = "tepui.restarts";
 
 /// Apps whose instances are complete when they exit with 0. Complete instances are not started again until the app
 /// changes.
@@ -65,6 +67,12 @@ impl App {
         let has_command_ended = matches!(state, TaskState::Failed | TaskState::Finished);
         let is_unless_lost = self.labels.get(ONCE).is_some_and(|it| it == UNLESS_LOST);
         self.runs_once() || (is_unless_lost && has_command_ended)
+    }
+
+    /// Returns whether this many failures in a row, of all instances together, have used up their restarts.
+    pub(crate) fn is_out_of_restarts(&self, failures: u64) -> bool {
+        let each = self.labels.get(RESTARTS).and_then(|it| it.parse::<u64>().ok());
+        each.is_some_and(|each| failures > each.saturating_mul(self.instances.into()))
     }
 
     /// Returns the limits of an instance for its agent, in which the highest amount means unlimited.

@@ -40,7 +40,7 @@ pub use container::{
 };
 pub use disks::{DiskChoice, DiskKind};
 pub use endings::{Completes, Limit, ResourceLimits, Unlimited};
-pub(crate) use endings::{ONCE, UNLESS_LOST};
+pub(crate) use endings::{ONCE, RESTARTS, UNLESS_LOST};
 pub use external::External;
 pub(crate) use fields::GROUP;
 pub use pinning::PINNED;

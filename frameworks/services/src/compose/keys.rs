@@ -331,7 +331,7 @@ const DEPLOY: &[Key] = &[
         Decision::Fields(&[
             ("condition", Used),
             ("delay", Used),
-            ("max_attempts", Ignored("failed instances are started again, with growing delays")),
+            ("max_attempts", Used),
             ("window", Ignored("failed instances are started again, with growing delays")),
         ]),
     ),

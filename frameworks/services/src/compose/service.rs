@@ -14,7 +14,7 @@ use super::values::{Fields, flag, mebibytes, seconds, text, text_of, texts, whol
 use super::{PROJECT, SERVICE, VOLUMES, health, placement, ports};
 use crate::app::publishing::{name_error, port, words};
 use crate::app::{
-    App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, ONCE, PORTS, PUBLISH,
+    App, BRIDGED, Completes, Disabled, Flaw, HOST, NAMES, Network, ONCE, PORTS, PUBLISH, RESTARTS,
     UNLESS_LOST,
 };
 use crate::app::{PortMapping, StartCondition, UnreachableStrategy};
@@ -147,6 +147,7 @@ impl Converter<'_> {
             app.upgrade_strategy = update.unwrap_or_default();
         }
         app.labels = self.labels(service, own_network)?;
+        app.labels.extend(restarts(service)?.map(|count| (RESTARTS.to_owned(), count.to_string())));
         app.labels.extend(once.map(|value| (ONCE.to_owned(), value.to_owned())));
         if awaited == Some(Awaited::Healthy) && app.completes == Some(Completes::May) {
             app.labels.insert(super::AWAITED_HEALTHY.to_owned(), "true".to_owned());
@@ -407,13 +408,7 @@ impl Converter<'_> {
         let is_restarted = match (condition.as_deref(), restart.as_deref()) {
             (Some("any"), _) | (None, Some("always" | "unless-stopped")) => true,
             (Some("none" | "on-failure"), _) | (None, None | Some("no" | "false" | "")) => false,
-            (None, Some(text)) if text.split(':').next() == Some("on-failure") => {
-                if text.contains(':') {
-                    let text = "failed instances are started again, with growing delays";
-                    self.findings.warnings.push(ignored(&service.at("restart"), text));
-                }
-                false
-            }
+            (None, Some(text)) if text.split(':').next() == Some("on-failure") => false,
             (Some(_), _) => {
                 let text = "expected none, on-failure or any";
                 return Err(Flaw::new(service.at("deploy/restart_policy/condition"), text));
@@ -516,4 +511,21 @@ impl Converter<'_> {
         }
         Ok(all)
     }
+}
+
+/// Returns the maximum number of restarts after failures. `None`: there is no limit.
+fn restarts(service: Service<'_>) -> Result<Option<u32>, Flaw> {
+    let of_policy = service.read(&["deploy", "restart_policy", "max_attempts"], text)?;
+    let restart = service.read(&["restart"], text)?;
+    let (key, count) =
+        match (&of_policy, restart.as_deref().and_then(|it| it.strip_prefix("on-failure:"))) {
+            (Some(count), _) => ("deploy/restart_policy/max_attempts", count.as_str()),
+            (None, Some(count)) => ("restart", count),
+            (None, None) => return Ok(None),
+        };
+    let count = count
+        .trim()
+        .parse()
+        .map_err(|_| Flaw::new(service.at(key), "expected a number of restarts"))?;
+    Ok(Some(count).filter(|count| *count > 0))
 }

@@ -211,9 +211,13 @@ impl ServiceScheduler {
             // restart.
             let has_run = instance.started_ms.is_some() || update.exit_code.is_some();
             let is_replaced = is_sick && update.state == TaskState::Killed;
+            let stays_ended = |app: &crate::app::App| {
+                app.stays_ended(update.state)
+                    || update.state == TaskState::Failed && app.is_out_of_restarts(failure.count)
+            };
             if has_run
                 && !is_replaced
-                && self.wanted(&instance.app).is_ok_and(|it| it.stays_ended(update.state))
+                && self.wanted(&instance.app).is_ok_and(|it| stays_ended(&it))
             {
                 self.keep_failed((id, &instance), failure.clone(), calls);
             }

@@ -101,6 +101,15 @@ fn failed_instance_is_not_complete() {
 }
 
 #[test]
+fn failed_instance_is_restarted_only_as_often_as_its_app_says() {
+    let mut stage = endings(3);
+    let fields = json!({"cmd": "fail", "completes": "MAY", "labels": {crate::app::RESTARTS: "2"}});
+    apply(&mut stage, with(app("/job", 1), fields)).unwrap();
+    stage.run(HOUR);
+    assert_eq!(stage.tasks().len(), 3);
+}
+
+#[test]
 fn instance_without_restarts_is_replaced_only_if_its_machine_is_lost() {
     for (cmd, is_lost, expected_runs) in [("fail", false, 1), ("serve", true, 2)] {
         let mut stage = endings(5);
