@@ -276,6 +276,7 @@ async fn print_file(
         Some(lines) => start_of_last(&file.sandbox()?, path, size, lines).await?,
         None => 0,
     };
+    let _queue = output::Queue::begin();
     loop {
         let next = async |sandbox: &Sandbox| sandbox.next(path, offset).await;
         let next = match reading.follow {
@@ -290,6 +291,8 @@ async fn print_file(
                 }
                 offset = at + bytes.len() as u64;
                 write(&bytes)?;
+                output::written(Stream::Stdout).await?;
+                output::written(Stream::Stderr).await?;
             }
             Part::End => return Ok(()),
             _ if reading.follow => tokio::time::sleep(LOOK).await,
@@ -313,7 +316,7 @@ async fn start_of_last(sandbox: &Sandbox, path: &str, size: u64, lines: u64) -> 
             last_byte = false;
         }
         if block.is_empty() || begins > start {
-            return Ok(begins); // earlier output was deleted
+            break; // earlier output was deleted, and reading from the start reports that
         }
         end = start;
     }

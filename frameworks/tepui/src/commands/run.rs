@@ -42,7 +42,7 @@ pub(super) const FAILOVER: Duration = Duration::from_secs(10);
 /// is set.
 ///
 /// With several instances, each line of output begins with the name of its task, and the exit code is the first
-/// that is not zero. Ctrl-C ends the tasks. If this program is killed, its tasks end ten seconds later.
+/// that is not zero. Ctrl-C ends the tasks. If this program is killed, its tasks end too.
 /// If the master does not reply for 75 seconds, this program gives up and exits with 125.
 ///
 /// Exit codes: that of the command; 128 + N if signal N ended it; 124 if it reached its time limit; 125 if it

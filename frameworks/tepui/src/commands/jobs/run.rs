@@ -87,6 +87,8 @@ pub(super) fn follow(
         };
         let target = Target { job, index: None };
         let mut signals = Signals::take().context("could not handle signals")?;
+        // Dropping it waits for our reader, which must not delay the end of a cancelled job.
+        let _queue = session.is_none().then(output::Queue::begin);
         let awaited = async {
             if let Some(patience) = patience {
                 started_within(&client, target, patience).await?;
@@ -189,7 +191,7 @@ async fn cancel(client: &Client, target: Target, signals: &mut Signals) -> Resul
 
 /// Prints the output of a job, and returns the job when it has ended. `single`: it is not an array.
 async fn printed(client: &Client, target: Target, single: bool) -> Result<JobView> {
-    let (_queue, holds) = (output::Queue::begin(), streams::Holds::default());
+    let holds = streams::Holds::default();
     // A closed stdout ends the command. With other errors, it waits for the end of the job.
     let print = async |path: &str, write: fn(&[u8]) -> Result<()>| {
         let printed = match single {
