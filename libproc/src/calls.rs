@@ -158,7 +158,8 @@ impl Calls<'_> {
         }
     }
 
-    /// Calls a process of this node. `message` runs in the turn of that process, and the call fails if it returns `None`.
+    /// Calls a process of this node. `message` runs in the turn of that process, and the call fails if it returns
+    /// `None`.
     pub fn send_here<P: Accepts<M>, M: Wire>(
         self,
         terms: &CallTerms,

@@ -7,7 +7,8 @@ const SILENCE: Duration = Duration::from_secs(15);
 /// Minimum for this time. With less, ordinary scheduling delays would look like a broken
 /// connection.
 const SILENCE_MIN: Duration = Duration::from_millis(30);
-/// Maximum bytes in a queue whose senders cannot wait. Takes any usual burst, and fits into the memory of a small machine.
+/// Maximum bytes in a queue whose senders cannot wait. Takes any usual burst, and fits into the memory of a small
+/// machine.
 pub(crate) const BURST_BYTES: usize = 256 << 20;
 /// Maximum bytes queued for a peer by a node that sheds load: about one second on a fast network.
 const SHEDDING_PEER_BUFFER: usize = 16 << 20;
@@ -80,9 +81,9 @@ impl crate::NodeBuilder {
 
     /// Maximum bytes queued for one peer (default: 256 MiB, minimum: 64 KiB).
     ///
-    /// Beyond this limit, a `tell` to the peer is [dropped](crate::guide::semantics#full-queues), and an `ask` fails with
-    /// [`Busy`](crate::AskError::Busy). A [`send`](crate::Node::send) waits while half of it is used, or 8 MiB, so that
-    /// others find room. Answers, links, exits, errors and heartbeats are always sent.
+    /// Beyond this limit, a `tell` to the peer is [dropped](crate::guide::semantics#full-queues), and an `ask` fails
+    /// with [`Busy`](crate::AskError::Busy). A [`send`](crate::Node::send) waits while half of it is used, or 8 MiB, so
+    /// that others find room. Answers, links, exits, errors and heartbeats are always sent.
     #[must_use]
     pub fn peer_buffer(mut self, bytes: usize) -> Self {
         self.limits.peer_buffer = Some(bytes.max(PEER_BUFFER_MIN));
@@ -93,8 +94,8 @@ impl crate::NodeBuilder {
     /// from lost messages.
     ///
     /// A mailbox then holds only [`CAPACITY`](crate::Process::CAPACITY) messages, the default of
-    /// [`peer_buffer`](Self::peer_buffer) is 16 MiB, and nothing is queued for a process whose node has asked for a pause.
-    /// A dropped `tell` is logged as a warning, and does not make [`run`](crate::run) fail.
+    /// [`peer_buffer`](Self::peer_buffer) is 16 MiB, and nothing is queued for a process whose node has asked for a
+    /// pause. A dropped `tell` is logged as a warning, and does not make [`run`](crate::run) fail.
     #[must_use]
     pub fn shed_load(mut self) -> Self {
         self.limits.sheds_load = true;

@@ -1,8 +1,8 @@
 //! Pipes between a program and its log files.
 //!
 //! The process that has started the program appends their content to the files. It survives the agent, and only waits
-//! for a [marked reader](reader). With pipes, output gets its times, and a program that opens `/dev/stdout` again does not truncate its
-//! log.
+//! for a [marked reader](reader). With pipes, output gets its times, and a program that opens `/dev/stdout` again does
+//! not truncate its log.
 
 mod log;
 mod reader;

@@ -19,7 +19,8 @@ use crate::agent_state::Phase;
 use crate::audit::file_access;
 use crate::sandbox::{EntryKind, LogChunk, Sandbox, SandboxError};
 
-const LOST_OUTPUT: &str = "some output could not be written to it: free space on the agent's disk, and run the task again";
+const LOST_OUTPUT: &str =
+    "some output was not written: free space on the agent, and run the task again";
 
 impl Agent {
     /// Returns the sandbox of a task, the path of its files in it, and whether the task has ended.

@@ -103,8 +103,8 @@ impl Sandbox {
         Ok(LogChunk { data, offset, size })
     }
 
-    /// Keeps a log from `offset` on for a reader, and makes the task wait for that reader. No effect if the log does not
-    /// exist.
+    /// Keeps a log from `offset` on for a reader, and makes the task wait for that reader. No effect if the log does
+    /// not exist.
     pub(crate) fn hold_log(&self, path: &Path, offset: u64) {
         if let Ok(file) = self.open_log(path, OFlag::O_RDONLY) {
             containers::set_reader(&file, offset);

@@ -1,7 +1,8 @@
 //! Ends the OS processes of actors if a program without a cluster is killed. On a cluster, the agent does that.
 //!
 //! The *guard* is a second process with the program's executable. Its standard input has the ids of the threads of
-//! actors, and ends when the program ends. By then their children have another parent, so the guard keeps a list of them.
+//! actors, and ends when the program ends. By then their children have another parent, so the guard keeps a list of
+//! them.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -158,8 +159,8 @@ impl Children {
         }
     }
 
-    /// Returns the processes to kill. Among the orphans of the program's session, these include the ones that have started
-    /// since the last list.
+    /// Returns the processes to kill. Among the orphans of the program's session, these include the ones that have
+    /// started since the last list.
     fn orphans(&self, own: Process, adopter: i32) -> impl Iterator<Item = Process> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let all = entries.filter_map(|it| Process::read(parse_id(it.file_name().to_str()?)?));

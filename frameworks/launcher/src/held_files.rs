@@ -24,8 +24,8 @@ const PAUSE_RATIO: u32 = 50;
 pub(crate) struct HeldFiles {
     /// The last list of a host. `None`: no host has answered this launcher, so the masters keep their own list.
     listed: Option<BTreeSet<String>>,
-    /// The files in the reports since that list, and between the last two lists. The next list may be the first one that
-    /// has them.
+    /// The files in the reports since that list, and between the last two lists. The next list may be the first one
+    /// that has them.
     reported: [BTreeSet<String>; 2],
 }
 

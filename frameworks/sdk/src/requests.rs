@@ -14,12 +14,14 @@ const SPACING_MS: u64 = 50;
 const REPEAT_MS: u64 = 10_000;
 /// Number of requests in a list for which the spacing grows by a millisecond. Reading a long list takes time.
 const REQUESTS_PER_MS: usize = 5;
-/// Numbers of requests at the beginning and at the end of a long list that are always sent. The end has the newest ones.
+/// Numbers of requests at the beginning and at the end of a long list that are always sent. The end has the newest
+/// ones.
 const FIRST: usize = 40;
 const LAST: usize = 10;
 /// Number of the requests between them that are sent at a time.
 const PAGE: usize = MAX_REQUESTS - FIRST - LAST;
-/// Time for which a page is sent, in milliseconds. It is out of step with frameworks that change their list each second.
+/// Time for which a page is sent, in milliseconds. It is out of step with frameworks that change their list each
+/// second.
 const PAGE_MS: u64 = 1_300;
 
 /// The requests that the master knows.

@@ -137,8 +137,8 @@ impl Sandbox {
         self.read_holding(path, offset, length, false).await
     }
 
-    /// Like [`read`](Sandbox::read). With `holds`, the agent keeps the output from `offset` on for the next 30 s, and the
-    /// task waits if it gets far ahead.
+    /// Like [`read`](Sandbox::read). With `holds`, the agent keeps the output from `offset` on for the next 30 s, and
+    /// the task waits if it gets far ahead.
     ///
     /// # Errors
     /// As for `read`.

@@ -228,8 +228,8 @@ impl Peer {
         state.phase == Phase::Connected && state.incarnation == incarnation
     }
 
-    /// Returns true if a message for the process `id` is refused, because the peer has asked for a pause. A message whose
-    /// sender cannot wait is sent all the same, unless this node sheds load.
+    /// Returns true if a message for the process `id` is refused, because the peer has asked for a pause. A message
+    /// whose sender cannot wait is sent all the same, unless this node sheds load.
     #[inline]
     pub(super) fn refuses(&self, state: &State, id: &str, can_wait: bool) -> bool {
         state.is_paused(id) && (can_wait || self.node.limits().sheds_load)

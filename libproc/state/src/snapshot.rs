@@ -12,8 +12,8 @@
 //! | 2, …, 16, 8, … | for each variable: length of the name, name, version, length of the value, value |
 //! | 32 | SHA-256 of everything before |
 //!
-//! The numbers 2 and 3 are taken: `tepui snapshot` uses them for a file of version 1 together with uploads. Version 4 is
-//! version 1, followed by *attachments* in a format that its writer chooses.
+//! The numbers 2 and 3 are taken: `tepui snapshot` uses them for a file of version 1 together with uploads. Version 4
+//! is version 1, followed by *attachments* in a format that its writer chooses.
 
 mod stream;
 

@@ -189,8 +189,8 @@ protocol! {
             path: String,
             offset: u64,
             length: u32,
-            /// True if the agent must keep the output from `offset` on, and let the task wait for this reader. That lasts
-            /// for 30 s.
+            /// True if the agent must keep the output from `offset` on, and let the task wait for this reader. That
+            /// lasts for 30 s.
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             holds: bool,
         } -> Result<Chunk, FileError>;

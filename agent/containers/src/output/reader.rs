@@ -1,7 +1,7 @@
 //! The mark of a reader that must get all output of a task, such as `tepui run`.
 //!
-//! The mark is an extended attribute of the log file. The agent removes no output behind it, and the task waits if it gets
-//! too far ahead, as with a pipe. The mark expires, because its reader can vanish.
+//! The mark is an extended attribute of the log file. The agent removes no output behind it, and the task waits if it
+//! gets too far ahead, as with a pipe. The mark expires, because its reader can vanish.
 
 use std::fs::File;
 use std::time::{Duration, SystemTime};

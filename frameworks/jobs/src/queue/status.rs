@@ -43,7 +43,8 @@ fn status(job: &Job) -> Option<WorkStatus> {
     };
     let text = sdk::with_last_line(last.reason.as_deref(), last.stderr.as_deref());
     let mut status = WorkStatus::new(kind::JOB, job.id.to_string(), state);
-    // The master shows the report to all clients of the role. Earlier releases have named some jobs after their commands.
+    // The master shows the report to all clients of the role. Earlier releases have named some jobs after their
+    // commands.
     status.name = job.spec.name.as_ref().map(|name| {
         let is_command = job.spec.command.line().contains(name.as_str());
         without_arguments(name).filter(|_| is_command).unwrap_or_else(|| name.clone())

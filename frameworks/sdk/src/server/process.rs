@@ -146,8 +146,8 @@ impl<F: Served> ApiServer<F> {
     }
 }
 
-/// Refuses a large body of a client that may run nothing, before the body is parsed. A small one is parsed first, so that
-/// the refusal and the audit log can name what it asks for.
+/// Refuses a large body of a client that may run nothing, before the body is parsed. A small one is parsed first, so
+/// that the refusal and the audit log can name what it asks for.
 async fn check_sender<F: Served>(
     handle: &FrameworkHandle<F>,
     bytes: usize,

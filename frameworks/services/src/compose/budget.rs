@@ -17,7 +17,7 @@ impl Budget {
         match self.0.get() <= MIB_MAX << 20 {
             true => Ok(()),
             false => Err(format!(
-                "variables, ranges of ports and included files expand to more than {MIB_MAX} MiB: repeat them less often"
+                "variables, ranges of ports and included files expand to more than {MIB_MAX} MiB: use fewer of them"
             )),
         }
     }

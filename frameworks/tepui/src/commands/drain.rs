@@ -60,8 +60,8 @@ pub(crate) struct Args {
     /// Maximum time between SIGTERM and SIGKILL for each task [default: its own grace period]
     #[arg(long, value_name = "DURATION", value_parser = flags::duration)]
     grace: Option<Duration>,
-    /// Remove the agent from the cluster when its tasks have ended. If tasks of deployed programs may keep files there, this
-    /// implies --wait
+    /// Remove the agent from the cluster when its tasks have ended. If tasks of deployed programs may keep files there,
+    /// this implies --wait
     #[arg(long)]
     gone: bool,
     /// Wait until the agent is empty and the kept files of its tasks are stored, and print what the drain waits for.

@@ -1,5 +1,5 @@
-//! Writes our stdout and stderr on a thread of its own. A command whose reader pauses then still serves its connections,
-//! so the cluster does not end its tasks.
+//! Writes our stdout and stderr on a thread of its own. A command whose reader pauses then still serves its
+//! connections, so the cluster does not end its tasks.
 
 use std::cell::RefCell;
 use std::io::{self, Write as _};

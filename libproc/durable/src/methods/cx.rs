@@ -153,8 +153,8 @@ impl<A> Cx<A> {
         self.inner.effects.borrow_mut().push(Effect::Stop(name.into()));
     }
 
-    /// Lets a file expire that a task of this entity has [kept](crate::guide::tasks#results). If several of its tasks have
-    /// returned this address, release it once for each. No effect on the files of other entities.
+    /// Lets a file expire that a task of this entity has [kept](crate::guide::tasks#results). If several of its tasks
+    /// have returned this address, release it once for each. No effect on the files of other entities.
     pub fn release_file(&self, address: impl Into<String>) {
         self.inner.effects.borrow_mut().push(Effect::Release(address.into()));
     }

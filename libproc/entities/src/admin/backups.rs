@@ -67,8 +67,8 @@ impl Store {
         self.save_with(program, output, false).await.map(drop)
     }
 
-    /// Like [`save`](Store::save). With `attaches`, returns the addresses of the kept files that the caller must append.
-    /// `None`: the file is complete.
+    /// Like [`save`](Store::save). With `attaches`, returns the addresses of the kept files that the caller must
+    /// append. `None`: the file is complete.
     #[doc(hidden)]
     pub async fn save_with(
         &self,

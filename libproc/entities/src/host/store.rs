@@ -258,8 +258,8 @@ impl Store {
         self.entity_store().needed_level.raise(level);
     }
 
-    /// Sets the level at which a new store begins, and to which this host raises another one. Call this before the first
-    /// kind is hosted.
+    /// Sets the level at which a new store begins, and to which this host raises another one. Call this before the
+    /// first kind is hosted.
     #[doc(hidden)]
     #[must_use]
     pub fn starting_at(self, level: Level) -> Store {

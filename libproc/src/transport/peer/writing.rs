@@ -160,8 +160,9 @@ impl Peer {
         if state.phase == Phase::Connected { state.outbox.messages() } else { 0 }
     }
 
-    /// Ends this direction of a flushed connection, if the peer may still have much to read. Returns true if so. The peer
-    /// then closes the connection when it has read everything. A full close could make the kernel discard the rest.
+    /// Ends this direction of a flushed connection, if the peer may still have much to read. Returns true if so. The
+    /// peer then closes the connection when it has read everything. A full close could make the kernel discard the
+    /// rest.
     pub(crate) fn begin_closing(&self) -> bool {
         let mut state = self.state.lock();
         state.is_closing =

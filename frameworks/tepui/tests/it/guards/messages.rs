@@ -19,8 +19,8 @@ use types::{CommandInfo, FrameworkId, TaskId};
 use super::{Tried, ask_as, things_of_root};
 use crate::users::other;
 
-/// Messages that all users may send: they create a key pair, send and read files for their own tasks, or extend their own
-/// sessions. Without grants, all users may also start frameworks, and so lend secrets to agents.
+/// Messages that all users may send: they create a key pair, send and read files for their own tasks, or extend their
+/// own sessions. Without grants, all users may also start frameworks, and so lend secrets to agents.
 const HARMLESS: [&str; 6] =
     ["GetPublicKey", "FindUploads", "SendUpload", "ReadUpload", "RenewSessions", "LendSecret"];
 

@@ -63,7 +63,8 @@ impl Saved {
     pub fn check_complete(&self) -> Result<(), String> {
         let Some(first) = self.lost.first() else { return Ok(()) };
         Err(format!(
-            "the backup has all entities, but lacks kept files that are missing or damaged ({} in all), such as {first}: \
+            "the backup has all entities, but lacks kept files that are missing or damaged ({} in all), \
+             such as {first}: \
              release them with `cx.release_file`, or delete their entities",
             self.lost.len()
         ))

@@ -1,4 +1,5 @@
-//! The entries in the [queue of tasks](crate::forms::task), which follow from the record, and the notes about kept files.
+//! The entries in the [queue of tasks](crate::forms::task), which follow from the record, and the notes about kept
+//! files.
 
 use small_code::SortedSet;
 use state::{Change, Version};
