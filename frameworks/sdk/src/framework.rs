@@ -42,8 +42,8 @@ pub trait Framework: Send + Unpin + 'static {
     /// and nothing while none waits. Users see why they wait with `tepui explain`.
     ///
     /// The SDK reads the list after turns, at most every 50 ms. Requests for equal tasks are merged under the first
-    /// name, and up to 100 are sent. An offer can have room for other tasks than the one that was requested, so each
-    /// has to be checked.
+    /// name. If more than 100 remain, they take turns. An offer can have room for other tasks than the one that was
+    /// requested, so each has to be checked.
     ///
     /// `None`: the framework is offered whole agents. It then returns `None` each time.
     fn requests(&self, _calls: &Calls) -> Option<Vec<TaskRequest>> {
