@@ -4,10 +4,12 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use libproc::http::{ClientIp, HeaderMap, Method, Request, StatusCode};
-use mesos_api::codec::bounds::MAX_MEMORY_BYTES;
 use serde_json::Value;
 
 use super::Refusal;
+
+/// Maximum memory for the value of a body, as for a call to the master.
+const MAX_MEMORY_BYTES: usize = 256 << 20;
 
 /// An HTTP request.
 #[derive(Debug, Clone)]

@@ -214,6 +214,6 @@ fn table_holds_on_a_cluster() {
     );
     member.run("tepui actors backup pipeline saved");
     let kept =
-        member.run("./pipeline --store=copy --restore=saved >&2 && cat copy.tasks/*/ca978112*");
+        member.run("./pipeline --store=file:copy --restore=saved >&2 && cat copy.tasks/*/ca978112*");
     assert_eq!(kept, "a");
 }
