@@ -210,6 +210,7 @@ fn only_the_last_late_run_of_a_finished_schedule_starts() {
     let mut five = Spec { missed: Missed::Last, ..job("five", when, "true") };
     five.task.need = hog.task.need.clone();
     add(&mut stage, hog);
+    stage.run(5 * SECOND);
     add(&mut stage, five);
     stage.run(HOUR);
     let progress = &stage.framework().job("five").unwrap().progress;
