@@ -213,7 +213,7 @@ fn table_holds_on_a_cluster() {
         "has failed: could not keep"
     );
     member.run("tepui actors backup pipeline saved");
-    let kept =
-        member.run("./pipeline --store=file:copy --restore=saved >&2 && cat copy.tasks/*/ca978112*");
+    let kept = member
+        .run("./pipeline --store=file:copy --restore=saved >&2 && cat copy.tasks/*/ca978112*");
     assert_eq!(kept, "a");
 }
