@@ -124,6 +124,9 @@ enum Phase {
     Retired,
 }
 
+/// Bytes of unsent messages above which their loss is printed. Fewer are under way whenever a peer crashes.
+const BACKLOG_MIN: usize = 64 << 10;
+
 /// Number of peers created so far. Gives each peer its own range of ask numbers, so that the asks
 /// of two peers can be merged.
 static PEERS: AtomicU64 = AtomicU64::new(0);
@@ -357,7 +360,8 @@ impl Peer {
             _ => DeadReason::Unreachable,
         };
         lost_messages::unsent(&self.node, dead, self.address, &old.outbox);
-        if dead == DeadReason::Disconnected && old.outbox.messages() > old.asks.len() as u64 {
+        let has_tells = old.outbox.messages() > old.asks.len() as u64;
+        if dead == DeadReason::Disconnected && has_tells && old.outbox.queued() > BACKLOG_MIN {
             self.node.report_lost(self.address);
         }
         for (_, pending) in env::in_order(old.asks, |(number, _)| *number) {
